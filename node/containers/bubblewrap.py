@@ -4,7 +4,6 @@ import json
 import marshal
 import os
 import platform
-import shutil
 import signal
 import socket
 import stat
@@ -19,29 +18,20 @@ import trio
 from econode.formats.commands.container_paths import is_system_path
 from econode.selling.calling import RunFailed
 from node.containers import launcher
+from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.disk import compute_allocation_limit
 from node.containers.layout import USER_ID, Layout
 from node.containers.script import USER
-from node.containers.spec import START_SCRIPT, SYSTEM_PATH, Spec, get_container_uid_gid
+from node.containers.spec import START_SCRIPT, Spec, get_container_uid_gid
 from node.containers.system_calls import build_filter
 from node.native.confinement import call_libc
 
-INSTALL_REMEDY = "run `sudo apt install bubblewrap` or `sudo dnf install bubblewrap`"
-NOT_INSTALLED = f"bubblewrap is not installed; the machine's owner can {INSTALL_REMEDY}"
-OWN_PREFIX = Path(sys.prefix, "libexec", "bubblewrap")
-"""Where the set-up puts a copy, if the system has none."""
 _OPTIONS = (
     *("--unshare-all", "--unshare-user", "--die-with-parent", "--new-session"),
     *("--uid", str(USER_ID), "--gid", str(USER_ID), "--hostname", USER),
 )
 _READ_BYTES = 4_096
 _PIDFD_OPEN = 434
-
-
-def find_bubblewrap() -> str | None:
-    """The path of bwrap. The system's comes first, since AppArmor's profile is for that one."""
-    folders = [SYSTEM_PATH, *filter(os.path.isabs, os.get_exec_path()), str(OWN_PREFIX / "bin")]
-    return shutil.which("bwrap", path=os.pathsep.join(folders))
 
 
 def _make_reachable(program: str, layout: Layout) -> str:

@@ -11,7 +11,7 @@ from secrets import token_hex
 import trio
 
 from econode.selling.calling import RunFailed
-from node.containers.bubblewrap import NOT_INSTALLED, find_bubblewrap
+from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.machine.gpus import list_gpus

@@ -19,7 +19,7 @@ import zstandard
 
 from econode.environments.conda_solving import find_channel
 from econode.environments.description import DEFAULT_CHANNEL
-from node.containers.bubblewrap import INSTALL_REMEDY, OWN_PREFIX, find_bubblewrap
+from node.containers.bubblewrap_path import INSTALL_REMEDY, OWN_PREFIX, find_bubblewrap
 from node.environments.download_tool import DownloadFailed, download
 
 

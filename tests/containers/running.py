@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.containers.bubblewrap import find_bubblewrap
+from node.containers.bubblewrap_path import find_bubblewrap
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.machine.priority import NORMAL

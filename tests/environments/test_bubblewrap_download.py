@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 import zstandard
 
-from node.containers import bubblewrap, fitness
+from node.containers import bubblewrap_path, fitness
 from node.environments import bubblewrap_download
 from tests.containers.running import require_containers
 
@@ -22,14 +22,14 @@ def prefix(tmp_path, monkeypatch):
     """The place of the own copy, on a system that has none."""
     prefix = tmp_path / "private" / "bubblewrap"
     prefix.parent.mkdir(0o700)
-    for module in (bubblewrap, bubblewrap_download):
+    for module in (bubblewrap_path, bubblewrap_download):
         monkeypatch.setattr(module, "OWN_PREFIX", prefix)
     monkeypatch.setenv("CONDA_CHANNEL_ALIAS", tmp_path.as_uri())
     return prefix
 
 
 def hide_the_systems(monkeypatch):
-    monkeypatch.setattr(bubblewrap, "SYSTEM_PATH", "/nowhere")
+    monkeypatch.setattr(bubblewrap_path, "SYSTEM_PATH", "/nowhere")
     monkeypatch.setenv("PATH", "/nowhere")
 
 
@@ -57,9 +57,9 @@ async def test_the_copy_runs_containers_from_a_private_folder(tmp_path, prefix, 
     with monkeypatch.context() as hidden:
         hide_the_systems(hidden)
         bubblewrap_download.main()
-        assert bubblewrap.find_bubblewrap() == f"{prefix}/bin/bwrap"
+        assert bubblewrap_path.find_bubblewrap() == f"{prefix}/bin/bwrap"
         assert await fitness.find_obstacle(tmp_path / "scratch") == ""
-    assert bubblewrap.find_bubblewrap() == system
+    assert bubblewrap_path.find_bubblewrap() == system
 
 
 @pytest.mark.parametrize(

@@ -26,7 +26,7 @@ from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
 from econode.machine.package_index import find_uv
-from node.containers.bubblewrap import NOT_INSTALLED
+from node.containers.bubblewrap_path import NOT_INSTALLED
 from node.home.folder import Home
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.native.wheels import write_wheel

@@ -21,7 +21,7 @@ from econode.formats.commands.manifest import Entry, count_bytes, list_keys
 from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.project.filtering import Omission
-from node.containers.bubblewrap import find_bubblewrap
+from node.containers.bubblewrap_path import find_bubblewrap
 from node.folders.checkout import Checkout
 from node.folders.chunk_store import ChunkStore
 from node.native import folders
