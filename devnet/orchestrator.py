@@ -131,8 +131,8 @@ class Devnet:
         self._setup_s = time.monotonic() - self._started_s
 
     def wait_for_bids(self) -> None:
-        """Wait until each seller that is not banned bids for the buyer's commands."""
-        sellers = self._list_able() - {self.plan.nodes[0].peer_id}
+        """Wait until each honest seller bids for the buyer's commands. A liar sells only tasks."""
+        sellers = {node.peer_id for node in self.plan.nodes[1:] if node.role != "liar"}
         with client.connect(self._home(self.plan.nodes[0])) as buyer:
 
             def do_all_bid() -> bool:

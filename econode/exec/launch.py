@@ -411,7 +411,8 @@ def _describe_cover(lasts_ms: int | None) -> str:
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     if problems:
         reasons = "; ".join(problem.detail for problem in problems)
-        if _find_meant_program(program):  # the seller cannot know that its advice is for a typo
+        # The seller cannot know that its advice is for a typo, or for a file of the project.
+        if _find_meant_program(program) or os.path.isfile(program):
             reasons = reasons.replace(f"; {suggest_option(program)}", "")
         remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
@@ -428,6 +429,9 @@ def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem
 
 
 def _guess_mistake(program: str) -> str:
+    if os.path.isfile(program) and "/" not in program:
+        is_python = program.endswith(".py") and not os.access(program, os.X_OK)
+        return f"to run your file, write: {'python3 ' if is_python else './'}{program}"
     if os.path.exists(program):
         return ""
     if " " in program:

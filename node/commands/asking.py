@@ -1,8 +1,11 @@
 """Questions that commands put to the owner on a terminal."""
 
 import os
+import re
 import select
+import shutil
 import sys
+import textwrap
 import time
 from typing import Annotated
 
@@ -12,6 +15,8 @@ from node.commands.hints import hint
 
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Do not ask on a terminal.")]
 _RESTART_SECONDS_MAX = 30.0
+_ITEM_INDENT = " " * 9
+_WIDTH_MAX = 96
 
 
 def is_attended() -> bool:
@@ -23,6 +28,15 @@ def is_attended() -> bool:
         return os.isatty(2) and os.tcgetpgrp(0) == os.getpgrp()
     except OSError:
         return False
+
+
+def explain_question(text: str) -> None:
+    """Print what a question is about, folded to the terminal. Items have labels such as `How:`."""
+    width = min(shutil.get_terminal_size().columns, _WIDTH_MAX) - 1
+    for line in re.sub(f"\n{_ITEM_INDENT}", " ", text).split("\n"):
+        indent = _ITEM_INDENT if line.startswith(" ") else ""
+        folded = textwrap.fill(line, width, subsequent_indent=indent, break_on_hyphens=False)
+        typer.echo(folded, err=True)
 
 
 def ask_yes(question: str) -> bool | None:

@@ -9,6 +9,7 @@ from typer.core import TyperArgument, TyperCommand, TyperGroup
 
 from node.commands.naming import note_home
 
+_SYNONYMS = {"stop": ("down",), "start": ("up",)}
 _SUBCOMMAND_OPTIONS = ("--home", "--committee", "--json")
 """Options that must follow the subcommand, though many programs take them before it."""
 _FREE_TEXT_ARGUMENTS = ("value", "words")
@@ -114,6 +115,8 @@ class Group(TyperGroup):
             raise
 
     def _find_in_subgroups(self, word: str) -> list[str]:
-        """The commands called `word` in this group's subgroups."""
+        """This group's commands that mean `word`, and its subgroups' that have that name."""
         groups = {name: getattr(command, "commands", {}) for name, command in self.commands.items()}
-        return [repr(f"{name} {word}") for name, verbs in groups.items() if word in verbs]
+        found = [f"{name} {word}" for name, verbs in groups.items() if word in verbs]
+        synonyms = [name for name in _SYNONYMS.get(word, ()) if name in self.commands]
+        return list(map(repr, synonyms + found))

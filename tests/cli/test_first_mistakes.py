@@ -46,3 +46,24 @@ def test_only_the_manuals_pages_get_its_location(capfd):
     assert complete_commands("it wrote docs/notes.md") == "it wrote docs/notes.md"
     perform(lambda display: display.print_status("wrote docs/faq.md"), as_json=False)
     assert capfd.readouterr().err == "econode: wrote docs/faq.md\n"
+
+
+@pytest.mark.parametrize(("name", "typed"), [("train.py", "python3 train.py"), ("a.sh", "./a.sh")])
+def test_a_file_of_the_project_is_not_offered_from_conda(tmp_path, monkeypatch, name, typed):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / name).touch()
+    lacking = f"no program; --with {name} brings it, if conda-forge has that package"
+    problem = explain_no_seller([Problem("no-seller", lacking)], name)
+    assert problem.remedy.endswith(typed)
+    assert "--with" not in problem.detail
+
+
+def test_a_question_fits_the_terminal(monkeypatch, capsys):
+    from node.commands.asking import explain_question
+    from node.features.invitations.commands.sharing import _QUESTION
+
+    monkeypatch.setenv("COLUMNS", "60")
+    explain_question(_QUESTION)
+    shown = capsys.readouterr().err
+    assert max(map(len, shown.splitlines())) < 60
+    assert shown.split() == _QUESTION.split()

@@ -101,3 +101,8 @@ def test_without_containers_the_devnet_says_why_and_runs_the_tasks(tmp_path, mon
     summary = json.loads(done.out)
     assert (done.code, summary["settled"]) == (0, 1)
     assert "sudo apt install bubblewrap" in summary["command"]["skipped"]
+
+
+def test_the_command_does_not_wait_for_a_liars_bid():
+    done = econode("devnet", "--byzantine", "1", "--exit", "--json")
+    assert (done.code, json.loads(done.out)["command"]["ledgers"]) == (0, 4)

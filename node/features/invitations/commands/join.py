@@ -263,7 +263,7 @@ def _start_again(start: Start, invitation: "Invitation", has_settings: bool) -> 
     from node.features.invitations.commands.refresh import add_addresses
 
     add_addresses(start.home, invitation)
-    unchanged = ", with its present settings; `econode up` has options that change them"
+    unchanged = ", with its present settings: options such as --share count only for `econode up`"
     started = "this home has joined already, so its node is started"
     hint(started + unchanged if has_settings else started, start.as_json)
     _start(start, {})

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.asking import ask_before_start, ask_yes, is_attended
+from node.commands.asking import ask_before_start, ask_yes, explain_question, is_attended
 from node.commands.common import hint
 from node.features.invitations.commands.roles import LOOK_SECONDS
 
@@ -67,7 +67,7 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
         if (route := find_gateway_route(network.listen)) is None:
             return
         if is_attended():
-            typer.echo(_QUESTION.format(host=route.host, gateway=route.gateway), err=True)
+            explain_question(_QUESTION.format(host=route.host, gateway=route.gateway))
             open_port = ask_before_start("Open a port on the router?", has_run=home.has_history())
         if not open_port:
             hint("to be reached from the internet through a router: econode up --open-port", False)
@@ -77,7 +77,7 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
 
 
 def ask_stun(network: "Network") -> bool:
-    typer.echo(_STUN_QUESTION.format(servers=" or ".join(network.stun_servers)), err=True)
+    explain_question(_STUN_QUESTION.format(servers=" or ".join(network.stun_servers)))
     return bool(ask_yes("Ask for the outside address?"))
 
 

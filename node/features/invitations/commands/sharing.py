@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.asking import ask_before_start, ask_yes, is_attended
+from node.commands.asking import ask_before_start, ask_yes, explain_question, is_attended
 from node.commands.common import hint, make_printable
 
 if TYPE_CHECKING:
@@ -161,7 +161,7 @@ def _ask_about_programs(home: "Home") -> None:
     from node.native.promise import TARGET
 
     if any(offer.programs is None for offer in _list_function_offers(home)):
-        typer.echo(_PROGRAMS_QUESTION, err=True)
+        explain_question(_PROGRAMS_QUESTION)
         allowed = ask_before_start("Let functions start programs?", has_run=True)
         if allowed is not None:
             set_programs_if_unset(home.config_path, TARGET, allowed=allowed)
@@ -174,7 +174,7 @@ def _ask_about_commands(home: "Home") -> None:
 
     sharing = load_config(home.config_path).sharing
     if _list_function_offers(home) and sharing.functions and sharing.commands == "ask":
-        typer.echo(_COMMANDS_QUESTION, err=True)
+        explain_question(_COMMANDS_QUESTION)
         allowed = ask_before_start("Run others' commands?", has_run=True)
         if allowed is not None:
             set_key(home.config_path, "sharing", "commands", "on" if allowed else "off")
@@ -218,5 +218,5 @@ def _find_obstacle(home: "Home") -> str | None:
 
 def _ask(home: "Home") -> bool | None:
     """Ask whether to share this machine. None if the input ends without an answer."""
-    typer.echo(_QUESTION.format(network=make_printable(home.load_genesis().name)), err=True)
+    explain_question(_QUESTION.format(network=make_printable(home.load_genesis().name)))
     return ask_yes("Share this machine?")

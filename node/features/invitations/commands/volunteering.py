@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.asking import ask_before_start, is_attended
+from node.commands.asking import ask_before_start, explain_question, is_attended
 from node.commands.common import hint
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ def record_volunteer_choice(home: "Home", volunteer: bool | None, *, may_ask: bo
         can_volunteer = needs_consent and not is_light and not is_founder
         if seats.has_asked_owner or seats.request or not can_volunteer:
             return
-        typer.echo(_QUESTION.format(bond=genesis.parameters.member_bond_min), err=True)
+        explain_question(_QUESTION.format(bond=genesis.parameters.member_bond_min))
         question = "Is this machine usually on, and may it help to keep the ledger?"
         volunteer = ask_before_start(question, has_run=home.has_history())
         if volunteer is None:
