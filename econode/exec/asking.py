@@ -2,15 +2,15 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Collection, Iterator, Mapping
-from contextlib import closing
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from functools import partial
 
-from econode.exec.display import YES, Display, format_bytes
+from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.paths import PathNames
-from econode.folders.consent import Consent
+from econode.folders.consent import Consent, read_sellers
 from econode.folders.project import Project
-from econode.folders.scanning import Scan, Survey, survey_project
-from econode.folders.scope import Extra, ExtraKind
+from econode.folders.scanning import Scan, Survey, Surveyor
+from econode.folders.scope import Extra, ExtraKind, Scope
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
@@ -29,53 +29,88 @@ def _describe_files(count: int, size: int) -> str:
     return f"{format_count(count, 'file')}, {format_bytes(size)}"
 
 
-def confirm(
-    display: Display,
-    consent: Consent,
-    shipment: Shipment,
-    recipients: Mapping[str, str],
-    is_confirmed: bool,
-) -> bool:
-    """Ask if necessary. True if more may now go than `shipment` has. Raises Problem on a no.
+class Question:
+    """Settles with the user what goes to the `recipients`, which has each name by its PeerId.
 
-    `recipients` has each seller's name by its PeerId. `--yes` makes it `is_confirmed`.
+    `--yes` makes it `is_confirmed`. Methods raise Problem, also on a no.
     """
-    history = shipment.project.history
-    new_sellers = [peer for peer in recipients if history.get("sellers", peer.encode()) is None]
-    answers = consent.read_answers(recipients)
-    unanswered = {*consent.proposed, *shipment.scan.wanted.values()} - answers.keys()
-    may_ask = bool(recipients) and not is_confirmed and display.can_ask()
-    for peer in recipients if may_ask and unanswered else new_sellers:
-        display.print_status(
-            f"{shipment.project.folder} ({describe_size(shipment.scan)}) goes to"
-            f" {recipients[peer]}, who can read it"
-        )
-    if may_ask and unanswered:
-        extras = _show_extras(display, consent, answers)
-        if new_sellers:
-            answer = display.ask("Send it all? (o sends only the folder) [y/N]")
-        else:
-            answer = display.ask("Allow that too? [y/N]")
-        if answer in (*YES, *_ONLY) or not new_sellers:
-            consent.record(recipients, extras, answer in YES)
-            return answer in YES
-    elif not new_sellers or is_confirmed or (may_ask and display.ask("Send it? [y/N]") in YES):
-        return False
+
+    def __init__(
+        self,
+        display: Display,
+        consent: Consent,
+        recipients: Mapping[str, str],
+        is_confirmed: bool,
+        open_project: Callable[[bytes], Project],
+    ) -> None:
+        self._display = display
+        self._consent = consent
+        self._recipients = recipients
+        self._is_confirmed = is_confirmed
+        self._open_project = open_project
+        self._may_ask = bool(recipients) and not is_confirmed and display.can_ask()
+
+    def settle(self, pack: Callable[[Scope], Shipment]) -> Shipment:
+        """Ask if necessary, and pack what may go. For a new seller, the question comes first."""
+        scope = self._find_scope()
+        known = read_sellers(self._open_project(scope.root).history)
+        new_sellers = [peer for peer in self._recipients if peer not in known]
+        if new_sellers and not self._is_confirmed:
+            self._ask(is_first=True)
+        shipment = pack(self._find_scope())
+        if self._is_confirmed:
+            self._announce(new_sellers, describe_size(shipment.scan))
+        wanted = {*self._consent.proposed, *shipment.scan.wanted.values()}
+        is_open = wanted - self._consent.read_answers(self._recipients).keys()
+        if self._may_ask and is_open and self._ask(is_first=False):
+            return pack(self._find_scope())
+        return shipment
+
+    def _find_scope(self) -> Scope:
+        return self._consent.find_scope(self._recipients)
+
+    def _announce(self, peers: Iterable[str], size: str) -> None:
+        for peer in peers:
+            self._display.print_status(
+                f"{os.fsdecode(self._find_scope().root)} ({size}) goes to"
+                f" {self._recipients[peer]}, who can read it"
+            )
+
+    def _ask(self, is_first: bool) -> bool:
+        """True if the user has agreed to all. The sizes come from the listing."""
+        consent = self._consent
+        answers = consent.read_answers(self._recipients)
+        proposed = consent.proposed - answers.keys()
+        scope = consent.make_scope(proposed | {extra for extra in answers if answers[extra]})
+        surveyor = Surveyor(self._open_project(scope.root), scope, proposed)
+        surveyor.list_all()
+        survey = surveyor.survey
+        self._announce(self._recipients, _describe_files(survey.files[None], survey.sizes[None]))
+        if not self._may_ask:
+            raise _make_refusal()
+        surveyor.search_tracked(partial(make_reading_meter, self._display))
+        extras = proposed | (set(survey.wanted.values()) - answers.keys())
+        names = PathNames(scope.root, scope.working_folder)
+        for line in _describe_extras(extras, survey, names, consent.settings_file.name):
+            self._display.print_status(f"  with {line}")
+        answer = self._display.ask(_choose_words(is_first, extras))
+        if is_first and answer not in (YES + _ONLY if extras else YES):
+            raise _make_refusal()
+        consent.record(self._recipients, extras, answer in YES)
+        return answer in YES
+
+
+def _choose_words(is_first: bool, extras: set[Extra]) -> str:
+    if not is_first:
+        return "Allow that too? [y/N]"
+    if any(extra.kind is ExtraKind.MATCH for extra in extras):
+        return "Send it all? (o sends only the folder, without those files) [y/N]"
+    return "Send it all? (o sends only the folder) [y/N]" if extras else "Send it? [y/N]"
+
+
+def _make_refusal() -> Problem:
     remedy = "--yes agrees, and --dry-run lists the files"
-    raise Problem("not-confirmed", "the folder was not sent", remedy=remedy)
-
-
-def _show_extras(display: Display, consent: Consent, answers: Mapping[Extra, bool]) -> set[Extra]:
-    """List all that a yes would add, with its size, and return it."""
-    proposed = consent.proposed - answers.keys()
-    scope = consent.make_scope(proposed | {extra for extra in answers if answers[extra]})
-    with closing(Project(os.fsdecode(scope.root))) as project:
-        survey = survey_project(project, scope, proposed)
-    extras = proposed | (set(survey.wanted.values()) - answers.keys())
-    names = PathNames(scope.root, scope.working_folder)
-    for line in _describe_extras(extras, survey, names, consent.settings_file.name):
-        display.print_status(f"  with {line}")
-    return extras
+    return Problem("not-confirmed", "the folder was not sent", remedy=remedy)
 
 
 def _describe_extras(
@@ -85,7 +120,7 @@ def _describe_extras(
         count = sum(survey.files[extra] for extra in chosen)
         return _describe_files(count, sum(survey.sizes[extra] for extra in chosen))
 
-    links = {extra: path for path, extra in survey.wanted.items()}
+    paths = {extra: path for path, extra in survey.wanted.items()}
     targets_by_folder = defaultdict(list)
     hidden_by_name = defaultdict(list)
     for extra in sorted(extras):
@@ -100,7 +135,7 @@ def _describe_extras(
             yield f"the installed package {path}, which the index lacks"
         elif extra.kind is ExtraKind.LINK:
             targets_by_folder[os.path.dirname(path)].append(extra)
-        else:
+        elif extra.kind is ExtraKind.HIDDEN:
             hidden_by_name[os.path.basename(path)].append(extra)
     for name, chosen in hidden_by_name.items():
         shown = (
@@ -112,5 +147,7 @@ def _describe_extras(
             yield f"the targets of {len(chosen):,} links into {folder} ({measure(chosen)})"
             continue
         for extra in chosen:
-            link = names.show(links[extra])
+            link = names.show(paths[extra])
             yield f"{os.fsdecode(extra.path)} ({measure([extra])}), to which {link} links"
+    if matches := [paths[extra] for extra in extras if extra.kind is ExtraKind.MATCH]:
+        yield f"these tracked files, which may hold a password or key: {names.list_each(matches)}"

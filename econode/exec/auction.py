@@ -33,7 +33,7 @@ class Auction:
         self._options = options
         self._link = link
         self._name = name
-        self._known_sellers = known_sellers
+        self.known_sellers = known_sellers
         self._demand = Demand()
         self.project_bytes = 0
         self.holder = ""
@@ -81,12 +81,12 @@ class Auction:
         return list(response.bids)
 
     def _is_allowed(self, bid: CommandBid) -> bool:
-        is_first_run = not self._known_sellers
-        return self._options.is_confirmed or is_first_run or bid.peer in self._known_sellers
+        is_first_run = not self.known_sellers
+        return self._options.is_confirmed or is_first_run or bid.peer in self.known_sellers
 
     def _make_offer(self, bid: CommandBid) -> Offer:
         upload_s = 0.0
-        if bid.peer not in self._known_sellers:
+        if bid.peer not in self.known_sellers:
             bytes_per_s = bid.bytes_per_s or _USUAL_BYTES_PER_SECOND
             upload_s = _SETUP_SECONDS + self.project_bytes / bytes_per_s
         return make_offer(bid, self._options.cores, upload_s)

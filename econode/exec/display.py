@@ -1,6 +1,7 @@
 """Shows a command's output, and Econode's own lines on standard error."""
 
 import os
+import re
 import select
 import termios
 import threading
@@ -18,6 +19,9 @@ from econode.text.terminal import ScreenFilter, TerminalFilter
 OWN_FAILURE_EXIT_CODE = 125
 """The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
 YES = ("y", "yes")
+_PREPARATION_STEP = re.compile(
+    r"it starts|it writes the folder|it puts the environment together|installing .* downloaded"
+)
 _NOTES_MAX = 100
 _TERMINAL_SECONDS = 0.25
 _LOG_SECONDS = 15.0
@@ -105,9 +109,18 @@ class Display:
                 self._printed.add(text)
                 self.print_status(text)
 
-    def show_progress(self, text: str) -> None:
+    def show_phase(self, seller: str, phase: str) -> None:
+        """Say why a command has not begun. A step of its preparation leaves no line behind."""
+        if _PREPARATION_STEP.fullmatch(phase):
+            self.show_progress(f"{seller}: {phase}", terminal_pause_s=0)
+        else:
+            self.print_status(f"{seller}: {phase}")
+
+    def show_progress(self, text: str, terminal_pause_s: float = _TERMINAL_SECONDS) -> None:
         is_terminal = STDERR in self.terminals
-        if time.monotonic() < self._shown_s + (_TERMINAL_SECONDS if is_terminal else _LOG_SECONDS):
+        if self._is_raw:
+            return
+        if time.monotonic() < self._shown_s + (terminal_pause_s if is_terminal else _LOG_SECONDS):
             return
         with self.lock:
             self._shown_s = time.monotonic()
@@ -173,6 +186,10 @@ class Meter:
         if self._display is not None and self._done > self._shown + _PROGRESS_STEP_BYTES:
             self._shown = self._done
             self._display.show_progress(f"{self._verb} {format_bytes(self._done)}{self._of_total}")
+
+
+def make_reading_meter(display: Display, total: int) -> Callable[[int], None]:
+    return Meter(display, "reading", total).add
 
 
 def shorten(job: str) -> str:

@@ -12,6 +12,7 @@ from econode.environments.captured import Captured, CarriedPackage
 from econode.environments.capturing import capture
 from econode.errors import Error
 from econode.exec.display import Display
+from econode.exec.link import explain
 from econode.exec.options import Options
 from econode.folders.project import Project
 from econode.folders.scope import Scope
@@ -19,7 +20,8 @@ from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.formats.commands.messages import Done
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
-from econode.project.filtering import Omission, judge_name
+from econode.project.filtering import is_key_file
+from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.target import Target
 
 _FOLDER = b".packages"
@@ -32,6 +34,7 @@ _PATH_FILE = (
 )
 """Puts the carried files first among the packages, since they are those on the buyer's disk."""
 _NOTICE_SECONDS = 2.0
+_MODULE_SUFFIXES = (b".py", b".pyc", b".so")
 
 
 @dataclass
@@ -112,8 +115,8 @@ class EnvironmentPacker:
                     continue
                 status = os.stat(location)
                 path = _FOLDER + b"/" + file
-                entry, has_secret = project.read_file(path, location, status, lambda _: None)
-                if has_secret or _has_secret_name(file):
+                entry, finding = project.read_file(path, location, status, lambda _: None)
+                if _must_stay(project.prefix + file, finding.has_key):
                     self._say(f"left out of the environment: {os.fsdecode(file)} (a secret)")
                     continue
                 environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
@@ -131,8 +134,24 @@ class EnvironmentPacker:
             notice.cancel()
 
 
-def _has_secret_name(file: bytes) -> bool:
-    return not file.endswith(b".py") and judge_name(os.path.basename(file)) is Omission.SECRET
+def _must_stay(location: bytes, has_key: bool) -> bool:
+    """Whether an installed file is withheld. Raises Problem if that would break its package."""
+    folder, name = os.path.split(location)
+    is_module = name.endswith(_MODULE_SUFFIXES)
+    is_list_of_hashes = name == b"RECORD"  # one of them may begin like a token
+    if is_list_of_hashes or not (has_key or (is_key_file(name) and not is_module)):
+        return False
+    with explain():
+        is_forced = load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
+    if is_module and not is_forced:
+        raise Problem(
+            "secret-in-package",
+            "this module of an installed package would have to go, but it seems to hold a key",
+            where=os.fsdecode(location),
+            remedy=f"remove the key; or, to send it, put the line !{os.fsdecode(name)} into"
+            f" {os.fsdecode(folder)}/{IGNORE_FILE}",
+        )
+    return not is_forced
 
 
 def _add_packages(description: bytes, packages: list[CarriedPackage]) -> bytes:

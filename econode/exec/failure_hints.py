@@ -50,7 +50,7 @@ class FailureHints(Notices):
             return ""
         lineage = (path, *list_parents(path))
         for part in lineage:
-            if part in self._scan.wanted:
+            if part in self._scan.wanted and self._scan.left[part] is not Omission.SECRET:
                 return f"{self._suggest_include(part)} sends it"
             if omission := self._scan.left.get(part):
                 return "" if omission is Omission.ENVIRONMENT else omission.value

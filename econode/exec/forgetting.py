@@ -11,6 +11,7 @@ from econode.exec.link import Seller
 from econode.exec.probing import PROBES_TOPIC
 from econode.exec.transfer import SENT_TOPIC
 from econode.folders.baseline import UNFETCHED_TOPIC
+from econode.folders.consent import SELLERS_TOPIC
 from econode.folders.history import History
 from econode.formats.commands.messages import Done, Forget, Probe
 from econode.problem import Problem
@@ -26,7 +27,7 @@ def forget_project(launch: Launch) -> int:
             "not-own-work", "only the node's owner can forget a project", where=TOKEN_VARIABLE
         )
     roots = launch.consent.list_roots()
-    peers = launch.consent.list_sellers()
+    peers = _list_all_sellers(roots)
     if launch.options.on is not None:
         peers = {bid.peer for bid in launch.list_bids()}
     if not launch.options.is_confirmed:
@@ -44,8 +45,22 @@ def forget_project(launch: Launch) -> int:
         except Problem as problem:
             failure = problem.detail
             launch.display.print_status(f"not deleted at {failure}")
+    if launch.options.on is None and not failure:
+        for root in roots:
+            with closing(History(root)) as history:
+                history.forget(UNFETCHED_TOPIC)
     launch.report(failure, done=int(not failure), failed=int(bool(failure)), closed=True)
     return OWN_FAILURE_EXIT_CODE if failure else 0
+
+
+def _list_all_sellers(roots: list[str]) -> set[str]:
+    """The sellers that have had the project, from the owner or from a token."""
+    sellers = set[str]()
+    for root in roots:
+        with closing(History(root)) as history:
+            for topic in history.list_everybodys(SELLERS_TOPIC):
+                sellers.update(map(bytes.decode, history.read(topic)))
+    return sellers
 
 
 def _check_all_fetched(roots: list[str]) -> None:
@@ -61,9 +76,9 @@ def _check_all_fetched(roots: list[str]) -> None:
 def _forget_answers(roots: list[str], peer: str) -> None:
     for root in roots:
         with closing(History(root)) as history:
-            history.forget(f"answers {peer}")
-            history.forget(f"approved {peer}")
-            history.forget(PROBES_TOPIC)
+            for topic in (f"answers {peer}", f"matches {peer}", f"approved {peer}", PROBES_TOPIC):
+                for name in history.list_everybodys(topic):
+                    history.forget(name)
             history.forget(SENT_TOPIC, [peer.encode()])
 
 
@@ -81,4 +96,5 @@ def _forget_root(seller: Seller, root: str) -> None:
             raise seller.make_problem(detail) from None
         raise
     with closing(History(root)) as history:
-        history.forget("sellers", [seller.peer.encode()])
+        for topic in history.list_everybodys(SELLERS_TOPIC):
+            history.forget(topic, [seller.peer.encode()])

@@ -1,7 +1,7 @@
 """Sets up the folder and the sellers, for a single command and for `--each`."""
 
 import os
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Any
 
@@ -9,16 +9,17 @@ from econode.environments.captured import Captured
 from econode.environments.program_packages import suggest_option
 from econode.exec import asking, including, routes, transfer
 from econode.exec.auction import find_obstacle
-from econode.exec.display import Meter, shorten
+from econode.exec.display import make_reading_meter, shorten
 from econode.exec.environment import Environment, EnvironmentPacker, read_target
 from econode.exec.link import Seller
-from econode.exec.notices import Notices
-from econode.exec.open_job import OpenJob
+from econode.exec.notices import JOBS_NAMED, Notices
+from econode.exec.open_job import OpenJob, get_token
 from econode.exec.reporting import Reporter
-from econode.folders.baseline import Baseline, note_unfetched
+from econode.folders.baseline import Baseline, list_unfetched, note_abandoned, note_unfetched
+from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.delivery import Delivery
 from econode.folders.held import HeldResults
-from econode.folders.history import locate_history
+from econode.folders.history import History, locate_history
 from econode.folders.judging import Run
 from econode.folders.placing import UMASK
 from econode.folders.project import Project
@@ -109,7 +110,10 @@ class Launch:
         projects = [self._open_project(os.fsencode(root)) for root in roots]
         sizes = (project.history.get(_SIZE_TOPIC) for project in projects)
         self.auction.project_bytes = max((int(size) for size in sizes if size), default=0)
-        held = [x for project in projects for x in HeldResults(project).list_all() if x.counts]
+        held = []
+        for results in map(HeldResults, projects):
+            results.complete_tokens(self._find_token)
+            held += [x for x in results.list_all() if x.counts and results.is_own(x)]
         if held:
             self.auction.holder = max(held, key=lambda record: record.held_ns).seller
 
@@ -182,20 +186,23 @@ class Launch:
             raise seller.make_problem(f"it stops a command after {limit}", "lower --time")
 
     def announce_limits(self, seller: Seller) -> None:
+        if limits := "; ".join(self.describe_limits(seller)):
+            self.display.print_status_once(limits)
+
+    def describe_limits(self, seller: Seller) -> Iterator[str]:
         terms = self.terms[seller.peer]
-        say = self.display.print_status_once
         if limit_s := self.options.time_limit_s or terms.time_limit_s:
             limit = render_duration(1_000 * limit_s)
-            say(f"{seller.name} sends TERM after {limit} of run time, and kills a minute later")
+            yield f"{seller.name} sends TERM after {limit} of run time, and kills a minute later"
         elif not self.has_queue(seller.peer):
-            say(f"{seller.name} has an older release, which by default kills a command after a day")
+            yield f"{seller.name} has an older release: by default it kills a command after a day"
         if self.options.bid > NO_BID and self._rates[seller.peer]:
             multiple = f"{self.options.bid / NO_BID:g} times the rate"
-            say(f"it bids {multiple} for the next turn, and pays extra only if others wait")
+            yield f"it bids {multiple} for the next turn, and pays extra only if others wait"
         elif self.options.bid > NO_BID:
-            say(f"work at {seller.name} is free, so --urgent counts only if that machine is yours")
+            yield f"work at {seller.name} is free, so --urgent counts only if that machine is yours"
         if terms.gpus and self.options.gpus is None:
-            say(f"a command at {seller.name} gets a GPU, and may wait for it; --gpus 0 declines")
+            yield f"a command at {seller.name} gets a GPU, and may wait for it; --gpus 0 declines"
 
     def arrange_absence(self) -> None:
         """Cover a detached job, say for how long, and print its id."""
@@ -242,8 +249,8 @@ class Launch:
     def _is_held(self, program: str) -> bool:
         for root in self.consent.list_roots():
             path = os.fsencode(os.path.relpath(program, root))
-            records = HeldResults(self._open_project(os.fsencode(root))).list_at(path)
-            if any(held.counts for held in records):
+            results = HeldResults(self._open_project(os.fsencode(root)))
+            if any(held.counts and results.is_own(held) for held in results.list_at(path)):
                 return True
         return False
 
@@ -263,21 +270,20 @@ class Launch:
         self.consent.proposed |= packages
         if self.options.is_confirmed and packages:
             self._agree_to_packages(recipients, packages)
-        self._pack(self.consent.find_scope(recipients))
-        is_confirmed = self.options.is_confirmed
-        if asking.confirm(self.display, self.consent, self.shipment, recipients, is_confirmed):
-            self._pack(self.consent.find_scope(recipients))
+        asking.Question(
+            self.display, self.consent, recipients, self.options.is_confirmed, self._open_project
+        ).settle(self._pack)
         history = self.shipment.project.history
         size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
         if abs(size - self.auction.project_bytes) > _SIZE_STEP_BYTES:
             history.put(_SIZE_TOPIC, {b"": b"%d" % size})
             self.auction.project_bytes = size
-        new_sellers = {peer.encode() for peer in recipients} - history.read("sellers").keys()
-        history.put("sellers", dict.fromkeys(new_sellers, b""))
+        is_first = note_sellers(history, recipients)
         if bids:
             answered = self.consent.read_answers(recipients)
-            for line in self._make_notices().list_before_run(answered, bool(new_sellers)):
+            for line in self._make_notices().list_before_run(answered, is_first):
                 self.display.print_status(line)
+            self._abandon_lost_jobs(history)
         self.consent.note_root(self.shipment.scope.root)
         for bid in bids:
             self._environments[bid.peer] = self._pack_environment(bid)
@@ -287,6 +293,25 @@ class Launch:
                     " and drops what the command writes outside the project"
                 )
 
+    def _abandon_lost_jobs(self, history: History) -> None:
+        """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""
+        for short_id in list_unfetched(history)[:JOBS_NAMED]:
+            job = self._find_job(short_id)
+            if job is None or job.state == "cancelled":
+                note_abandoned(history, short_id)
+
+    def _find_job(self, short_id: str) -> JobShown | None:
+        try:
+            return self.link.call(routes.SHOW, prefix=short_id)
+        except Problem as problem:
+            if problem.type == "not-found":
+                return None
+            raise
+
+    def _find_token(self, short_id: str) -> str:
+        job = self._find_job(short_id)
+        return get_token(job) if job else ""
+
     def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
         """Whether the user has agreed earlier that this seller gets all of the shipment."""
         shipment = self.shipment
@@ -294,8 +319,7 @@ class Launch:
             return True
         if shipment.baseline.overlay:  # these are the held results of another seller
             return False
-        is_known = shipment.project.history.get("sellers", peer.encode()) is not None
-        is_known = is_known or is_confirmed
+        is_known = is_confirmed or peer in read_sellers(shipment.project.history)
         return is_known and shipment.scope.extras <= self.consent.find_scope([peer]).extras
 
     def admit(self, bid: CommandBid) -> None:
@@ -320,16 +344,18 @@ class Launch:
 
     def _open_project(self, root: bytes) -> Project:
         if root not in self._projects:
-            self._projects[root] = Project(os.fsdecode(root), self.options.variables)
+            self._projects[root] = Project(
+                os.fsdecode(root), self.options.variables, self.consent.token
+            )
         return self._projects[root]
 
-    def _pack(self, scope: Scope) -> None:
+    def _pack(self, scope: Scope) -> Shipment:
         self.shipment = pack(
             self._open_project(scope.root),
             scope,
             self._only_seller,
             self.consent.settings.replace_data,
-            Meter(self.display, "reading").add,
+            partial(make_reading_meter, self.display),
         )
         self.display.summary.stayed_home = {
             os.fsdecode(path): omission.name.lower().replace("_", "-")
@@ -337,6 +363,7 @@ class Launch:
         }
         for line in self._make_notices().list_lapsed():
             self.display.print_status(line)
+        return self.shipment
 
     def rescan(self) -> None:
         self._pack(self.shipment.scope)

@@ -5,7 +5,7 @@ from collections.abc import Collection, Iterator, Sequence
 
 from econode.exec.paths import PathNames
 from econode.exec.reporting import list_paths
-from econode.folders.baseline import UNFETCHED_TOPIC
+from econode.folders.baseline import list_unfetched
 from econode.folders.consent import Consent
 from econode.folders.held import Held, get_job
 from econode.folders.history import locate_history
@@ -16,6 +16,7 @@ from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
 
 _OPTIONS_SUGGESTED = 6
+JOBS_NAMED = 5
 
 
 class Notices:
@@ -31,8 +32,9 @@ class Notices:
         self._names = PathNames(shipment.scope.root, shipment.scope.working_folder)
 
     def list_before_run(self, answered: Collection[Extra], is_first: bool) -> Iterator[str]:
-        """What stays and was not yet named, what lacks an answer, and what became of results."""
-        named = {} if is_first else self._history.read("left")
+        """What stays and was not yet named, what lacks a decision, and what became of results."""
+        topic = self._history.own("left")
+        named = {} if is_first else self._history.read(topic)
         referenced = {self._to_path(os.fsencode(word)) for word in self._argv[1:]}
         referenced.update(*map(list_parents, list(referenced)))
         wanted = self._scan.wanted
@@ -40,13 +42,13 @@ class Notices:
             path: omission
             for path, omission in self._scan.left.items()
             if path in referenced
-            or (path in wanted and wanted[path] not in answered)
+            or (wanted[path] not in answered if path in wanted else path in self._scan.missed)
             or (omission is not Omission.EDITOR and named.get(path) != omission.name.encode())
         }
         proposed = self._consent.proposed - self._scope.extras
         yield from self._describe_left(shown, proposed if is_first else proposed - set(answered))
-        self._history.put("left", {path: why.name.encode() for path, why in shown.items()})
-        self._history.forget("left", named.keys() - self._scan.left.keys())
+        self._history.put(topic, {path: why.name.encode() for path, why in shown.items()})
+        self._history.forget(topic, named.keys() - self._scan.left.keys())
         if is_first and self._shipment.has_empty_repository:
             yield "the run gets an empty git repository, since DVC needs one"
         yield from self._describe_results()
@@ -68,14 +70,19 @@ class Notices:
                 parts.append(lead + os.fsdecode(path))
                 options.append(option)
         if left:
-            parts.append(
-                self._names.summarize_reasons({path: self._explain(path) for path in left})
-            )
-        includes = sorted(set(map(self._suggest_include, left.keys() & self._scan.wanted.keys())))
+            reasons = {path: self._explain(path) for path in left}
+            parts.append(self._names.summarize_reasons(reasons))
+        wanted = {path for path in left if path in self._scan.wanted}
+        matches = {path for path in wanted if left[path] is Omission.SECRET}
+        includes = sorted(set(map(self._suggest_include, wanted - matches)))
         options += includes if len(includes) <= _OPTIONS_SUGGESTED else ["--include PATH"]
         line = f"staying here: {'; '.join(parts)}"
         if Omission.SECRET in left.values():
             line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
+        if not self._scan.missed.isdisjoint(left):
+            line += f". A line NAME in {IGNORE_FILE} keeps a file here, and ends this notice"
+        if matches:
+            line += ". Without --yes, a terminal asks once about the tracked ones"
         if options:
             line += f". To send more: {' '.join(options)}"
         if parts:
@@ -99,12 +106,12 @@ class Notices:
             files = paths - {parent for path in paths for parent in list_parents(path)}
             yield f"this run continues from held results: {self._names.summarize(files)}"
         yield from self._describe_missing(continuation.missing)
-        unfetched = self._history.read(UNFETCHED_TOPIC)
-        for job in sorted(job.decode() for job, is_named in unfetched.items() if not is_named):
-            yield f"this run lacks any results of job {job}. To get them: econode job fetch {job}"
-        self._history.put(
-            UNFETCHED_TOPIC, {job: b"named" for job in unfetched if not unfetched[job]}
-        )
+        if jobs := list_unfetched(self._history):
+            more = f" and {len(jobs) - JOBS_NAMED:,} more" if len(jobs) > JOBS_NAMED else ""
+            yield (
+                f"this run lacks any results of job {', '.join(jobs[:JOBS_NAMED])}{more}."
+                f" To get them: econode job fetch {jobs[0] if len(jobs) == 1 else 'ID'}"
+            )
         roots = [*list_parents(self._scope.root), *map(os.path.dirname, self._scan.results_folders)]
         for root in sorted(set(roots) - {self._scope.root}):
             folder = os.fsdecode(root)

@@ -29,6 +29,11 @@ from econode.schemas.jobs import (
 from econode.text.json_text import make_printable
 
 
+def get_token(job: JobShown) -> str:
+    """The id of the token that began a job, as a project's history spells it."""
+    return "" if job.token_id is None else str(job.token_id)
+
+
 class OpenJob:
     """A job of `total` commands at the user's node. Methods raise Problem."""
 
@@ -43,12 +48,16 @@ class OpenJob:
         self.probes = Probes(link, options.on)
         self._attempt = secrets.token_hex(16)
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
-        link.job = link.call(job_routes.OPEN, order).id
+        job = link.call(job_routes.OPEN, order)
+        link.job = job.id
+        if token := get_token(job):
+            consent.token = token
+            self.auction.known_sellers = consent.list_sellers()
 
     def probe_early(self) -> None:
         for root in self.consent.list_roots():
             if locate_history(root).exists():
-                with closing(History(root)) as history:
+                with closing(History(root, self.consent.token)) as history:
                     self.probes.repeat_last(history)
 
     @contextmanager

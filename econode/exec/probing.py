@@ -29,7 +29,7 @@ class Probes:
         self._asked = defaultdict[str, list[bytes]](list)
 
     def repeat_last(self, history: History) -> None:
-        if (stored := history.get(PROBES_TOPIC, self._key)) is None:
+        if (stored := history.get(history.own(PROBES_TOPIC), self._key)) is None:
             return
         peer, requests = msgspec.msgpack.decode(stored, type=tuple[str, list[bytes]])
         for request in requests:
@@ -45,4 +45,5 @@ class Probes:
     def remember(self, history: History, peer: str) -> None:
         """Store a seller's probes, once the user has agreed that it gets the project."""
         self._early.clear()  # they would be stale when the command looks for a better seller
-        history.put(PROBES_TOPIC, {self._key: msgspec.msgpack.encode((peer, self._asked[peer]))})
+        probes = msgspec.msgpack.encode((peer, self._asked[peer]))
+        history.put(history.own(PROBES_TOPIC), {self._key: probes})

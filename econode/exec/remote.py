@@ -37,6 +37,7 @@ OFFSET_PAST_LOG_END = 1 << 62
 CONNECT_TIMEOUT_SECONDS = 30.0
 BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
+FORGOTTEN = "it no longer has this command"
 
 
 def encode_purchase(
@@ -105,7 +106,7 @@ class RemoteCommand:
                 raise problem
             empty_polls_max = _WITHHELD_POLLS_MAX if progress.is_known else 0
             if empty_polls > empty_polls_max:
-                raise self.seller.make_problem(progress.phase or "it no longer has this command")
+                raise self.seller.make_problem(progress.phase or FORGOTTEN)
 
     def follow(
         self,

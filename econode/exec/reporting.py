@@ -27,7 +27,7 @@ _HEADINGS = {
     Hold.USER_FILE: "replaces or deletes a file of yours",
     Hold.LINKED: "outside the project, behind a link",
     Hold.OPAQUE: "checkpoints, binaries, links or tools' state, which can carry code",
-    Hold.UNKNOWN: "of an unknown kind, which can carry code",
+    Hold.UNKNOWN: "settings, or of an unknown kind, which can carry code",
     Hold.SET: "belongs together with those",
 }
 """In the order in which they are listed."""
@@ -97,47 +97,58 @@ class Reporter:
             self._display.note_problem(Problem("undelivered", detail, where=first))
 
     def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
-        if report.replaced:
-            self._display.print_status(f"to take that back: econode job undo {self._job}")
-        self._print_notes(report)
+        self._print_notes(report, can_undo=bool(report.replaced))
         if not report.held:
             return
         if not repeats and all(held.is_named for held in report.held):
             self._display.print_status(self._describe_outdated(report.held))
             return
-        for line in self._describe_held(report.held):
-            self._display.print_status(line)
         acceptance = Acceptance(self._project, self._job)
-        acceptance.note_named()
         approvable = list_approvable(report.held)
-        if approvable and may_ask and self._ask(approvable, len(approvable) < len(report.held)):
+        folder = self._locate_held(report.held)
+        reasons = self._describe_held(report.held)
+        if not (approvable and may_ask and self._display.can_ask()):
+            line = f"out of date here, and held in {folder}: {'; '.join(reasons)}."
+            self._display.print_status(f"{line} {self._advise(report.held)}")
+            acceptance.note_named()
+            return
+        for line in (f"held in {folder}:", *(f"  {reason}" for reason in reasons)):
+            self._display.print_status(line)
+        acceptance.note_named()
+        if self._ask(approvable, len(approvable) < len(report.held)):
             accepted = acceptance.approve(approvable)
             self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
-            self._print_notes(accepted)
+            self._print_notes(accepted, can_undo=False)
             report.applied += accepted.applied
             report.held = accepted.held
             report.refused |= accepted.refused
         if report.held:
             self._display.print_status(self._describe_outdated(report.held))
 
-    def _print_notes(self, report: Report) -> None:
+    def _print_notes(self, report: Report, can_undo: bool) -> None:
+        """Print one line for what is worth knowing, and one for each kind of failure."""
+        notes = [f"to take that back: econode job undo {self._job}"] if can_undo else []
         if report.discarded:
-            self._display.print_status(
-                f"left at the partner, and discarded: {_join(report.discarded)}"
-            )
+            notes.append(f"left at the partner, and discarded: {_join(report.discarded)}")
+        if report.remarks:
+            notes.append(f"note: {self._names.summarize_reasons(report.remarks)}")
+        if notes:
+            self._display.print_status("; ".join(notes))
         if report.lost:
             self._display.print_status(
                 f"lost in whole or in part, as too large or too many: {_join(report.lost)}."
                 " Let the command write its results into the project"
             )
-        for heading, reasons in (("note", report.remarks), ("not delivered", report.refused)):
-            if reasons:
-                self._display.print_status(f"{heading}: {self._names.summarize_reasons(reasons)}")
+        if report.refused:
+            reasons = self._names.summarize_reasons(report.refused)
+            self._display.print_status(f"not delivered: {reasons}")
 
-    def _describe_held(self, records: list[Held]) -> Iterator[str]:
+    def _locate_held(self, records: list[Held]) -> str:
         jobs = {get_job(held.run) for held in records}
         folder = os.path.join(RESULTS_FOLDER, *(jobs if len(jobs) == 1 else ()))
-        yield f"held in {self._names.show(folder.encode())}:"
+        return self._names.show(folder.encode())
+
+    def _describe_held(self, records: list[Held]) -> Iterator[str]:
         shown = list_paths(records)
         for reason, heading in _HEADINGS.items():
             chosen = [x for x in records if x.reason is reason and x.entry.path in shown]
@@ -147,7 +158,7 @@ class Reporter:
             if deleted:
                 parts.append(f"the deletion of {self._list(deleted)}")
             if parts:
-                yield f"  {heading}: {'; '.join(parts)}"
+                yield f"{' and '.join(parts)} ({heading})"
 
     def _list(self, records: list[Held]) -> str:
         """Name each file that holds code or the user's text, and summarize the others."""
@@ -163,8 +174,6 @@ class Reporter:
         return sorted({find_place(held.entry.path, working_folder) for held in records})
 
     def _ask(self, approvable: list[Held], leaves_some: bool) -> bool:
-        if not self._display.can_ask():
-            return False
         self._display.discard_typed()
         places = self._names.summarize(self._list_places(approvable))
         exception = " What would overwrite your own work stays held." if leaves_some else ""
@@ -177,20 +186,22 @@ class Reporter:
 
     def _describe_outdated(self, records: list[Held]) -> str:
         sources = {held.entry.path for held in records if held.is_own_source}
-        line = f"out of date here: {self._name(sources, list_paths(records))}."
-        if any(held.reason is Hold.OPEN for held in records):
-            line += " Close what is open."
+        names = self._name(sources, list_paths(records))
+        return f"out of date here: {names}. {self._advise(records)}"
+
+    def _advise(self, records: list[Held]) -> str:
+        line = "Close what is open. " if any(x.reason is Hold.OPEN for x in records) else ""
         command = f"econode job fetch {self._job} --accept"
         places = self._list_places(list_approvable(records))
         if all(held.reason is Hold.WITHHELD for held in records):
-            return f"{line} Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
+            return f"{line}Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
         if not places:
-            return f"{line} To overwrite your version of one: {command} PATH"
+            return f"{line}To overwrite your version of one: {command} PATH"
         if len(places) > _PLACES_SUGGESTED:
             places = [b""]
-        if sources:  # accepting a folder leaves these alone
-            line += f" To overwrite your version of one: {command} PATH."
-        return f"{line} To take the results: {command} {' '.join(map(self._names.quote, places))}"
+        if any(held.is_own_source for held in records):  # accepting a folder leaves these alone
+            line += f"To overwrite your version of one: {command} PATH. "
+        return f"{line}To take the results: {command} {' '.join(map(self._names.quote, places))}"
 
 
 def _join(names: set[bytes]) -> str:

@@ -28,10 +28,10 @@ class Item:
     failure: str = "no machine could run it"
 
 
-def name_topic(options: Options) -> str:
-    """The history's topic for one command line."""
+def name_topic(options: Options, token: str) -> str:
+    """The history's topic for one command line of one token."""
     argv = list(options.typed_argv or options.argv)
-    command = repr((argv, sorted(options.variables.items()), *options.tools))
+    command = repr((argv, sorted(options.variables.items()), *options.tools)) + token
     return f"job each {hashlib.sha256(command.encode()).hexdigest()}"
 
 

@@ -9,11 +9,13 @@ from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, shorten
 from econode.exec.forwarding import Forwarder
 from econode.exec.launch import describe_cost
 from econode.exec.link import Link
+from econode.exec.open_job import get_token
 from econode.exec.options import PortPair
 from econode.exec.paths import PathNames
 from econode.exec.remote import (
     BILLING_TIMEOUT_SECONDS,
     CONNECT_TIMEOUT_SECONDS,
+    FORGOTTEN,
     OFFSET_PAST_LOG_END,
     RemoteCommand,
 )
@@ -23,7 +25,7 @@ from econode.exec.streaming import RemoteStream, make_stream_number
 from econode.exec.waiting import await_end
 from econode.folders import undoing
 from econode.folders.accepting import Acceptance
-from econode.folders.baseline import load_baseline, note_delivered
+from econode.folders.baseline import load_baseline, note_abandoned, note_delivered
 from econode.folders.delivery import Delivery
 from econode.folders.history import locate_history
 from econode.folders.judging import Run
@@ -139,7 +141,7 @@ def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
 
 
 def fetch_all(link: Link) -> int:
-    """Fetch the results of all detached jobs, the oldest first."""
+    """Fetch the results of all own detached jobs, the oldest first."""
     display = link.display
     page = link.call(LIST)
     jobs = list(page.jobs)
@@ -148,7 +150,10 @@ def fetch_all(link: Link) -> int:
         jobs += page.jobs
     # A node that has just started does not know yet which of its jobs have ended.
     jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
-    if not jobs:
+    if foreign := [shorten(job.id) for job in jobs if job.foreign]:
+        display.print_status(f"left to the tokens that began them: {', '.join(foreign)}")
+    jobs = [job for job in jobs if not job.foreign]
+    if not (jobs or foreign):
         display.print_status("no job has unfetched results")
     exit_code = 0
     for job in reversed(jobs):
@@ -298,7 +303,7 @@ def _open_known_project(link: Link, job: JobShown) -> Project:
 
 
 def _open_project(link: Link, job: JobShown) -> Project:
-    return _find_project(link, job) or Project(os.getcwd())
+    return _find_project(link, job) or Project(os.getcwd(), token=get_token(job))
 
 
 def _find_project(link: Link, job: JobShown) -> Project | None:
@@ -312,7 +317,7 @@ def _find_project(link: Link, job: JobShown) -> Project | None:
             named = [os.fsdecode(link.call(SWEEP, prefix=job.id).folder)]
     for folder in (*named, *map(str, (Path.cwd(), *Path.cwd().parents))):
         if os.path.isdir(folder) and locate_history(folder).exists():
-            project = Project(folder)
+            project = Project(folder, token=get_token(job))
             if project.history.get(f"job {shorten(job.id)}", b"base") is not None:
                 return project
             project.close()
@@ -321,7 +326,12 @@ def _find_project(link: Link, job: JobShown) -> Project | None:
 
 def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
     short_id = shorten(job.id)
-    command = _find_command(link, job)
+    try:
+        command = _find_command(link, job)
+    except Problem as problem:
+        if problem.detail.endswith(FORGOTTEN):
+            note_abandoned(project.history, short_id)
+        raise
     outcome = command.poll(OFFSET_PAST_LOG_END).outcome
     seller = command.seller
     run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))

@@ -73,12 +73,11 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
     terms = _describe_terms(bid.rate, cores, borrows)
-    say = launch.display.print_status
-    say(f"job {launch.job} {where} {terms}; {launch.auction.explain_win(bid)}")
+    parts = [f"job {launch.job} {where} {terms}", launch.auction.explain_win(bid)]
     is_intended = launch.options.on is not None or launch.terms[bid.peer].gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
-        say(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
-    launch.announce_limits(seller)
+        parts.append(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
+    launch.display.print_status("; ".join([*parts, *launch.describe_limits(seller)]))
     launch.note_award(bid)
     order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
     launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
@@ -337,9 +336,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         start_thread(forwarder.forward_input)
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
-        follow = partial(
-            command.follow, write, lambda phase: display.print_status(f"{seller.name}: {phase}")
-        )
+        follow = partial(command.follow, write, partial(display.show_phase, seller.name))
         if order.has_terminal:
             note_unfetched(history, launch.job)
         outcome = _attend_terminal(command, follow) if order.has_terminal else follow()

@@ -27,11 +27,11 @@ def _generalise(place: bytes) -> bytes:
 
 
 class Approvals:
-    """The approved places of one seller in one project."""
+    """The approved places of one seller in one project, for one token."""
 
     def __init__(self, history: History, seller: str, working_folder: bytes) -> None:
         self._history = history
-        self._topic = f"approved {seller}"
+        self._topic = history.own(f"approved {seller}")
         self._working_folder = working_folder
         self._levels = history.read(self._topic)
 

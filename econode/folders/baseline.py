@@ -17,7 +17,9 @@ from econode.formats.commands.manifest import (
 )
 
 UNFETCHED_TOPIC = "job unfetched"
-"""Lists the jobs whose results this folder still lacks."""
+"""Lists the jobs whose results this folder still lacks, each with the id of its token."""
+_ABANDONED = b"abandoned"
+_NAMED_BY_0_5 = b"named"
 
 
 class Terms(msgspec.Struct, frozen=True):
@@ -103,7 +105,20 @@ def load_baseline(history: History, job: str) -> Baseline:
 
 
 def note_unfetched(history: History, job: str) -> None:
-    history.put(UNFETCHED_TOPIC, {job.encode(): b""})
+    history.put(UNFETCHED_TOPIC, {job.encode(): history.token.encode()})
+
+
+def list_unfetched(history: History) -> list[str]:
+    """The acting token's jobs whose results this folder lacks, and could still get."""
+    jobs = history.read(UNFETCHED_TOPIC).items()
+    tokens = {job: b"" if token == _NAMED_BY_0_5 else token for job, token in jobs}
+    return sorted(job.decode() for job, token in tokens.items() if token == history.token.encode())
+
+
+def note_abandoned(history: History, job: str) -> None:
+    """Stop listing a job as unfetched, but keep the records that a fetch would need."""
+    if history.get(UNFETCHED_TOPIC, job.encode()) is not None:
+        history.put(UNFETCHED_TOPIC, {job.encode(): _ABANDONED})
 
 
 def note_delivered(history: History, job: str) -> None:

@@ -2,12 +2,14 @@
 
 Typed options count at once. A project's settings may be a stranger's text, so they need an answer
 where they reach beyond their own folder or a typed root, or widen a seller's rights. Answers are
-kept outside the project, for each seller's key.
+kept outside the project, for each seller's key. The owner's answers count for tokens too.
 """
 
 import os
+from collections import defaultdict
 from collections.abc import Collection, Iterable
 from contextlib import closing
+from itertools import product
 from pathlib import Path
 
 from econode.folders.history import History
@@ -16,6 +18,8 @@ from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_hom
 from econode.folders.settings import find_settings
 from econode.problem import Problem
 
+SELLERS_TOPIC = "sellers"
+_FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH)
 _YES = b"yes"
 _NO = b"no"
 
@@ -29,6 +33,8 @@ class Consent:
     def __init__(self, working_folder: bytes, typed: Iterable[tuple[ExtraKind, str]] = ()) -> None:
         check_root(working_folder)
         self.working_folder = working_folder
+        self.token = ""
+        """The id of the acting token, once the node has named it."""
         self.settings_file, self.settings = find_settings(Path(os.fsdecode(working_folder)))
         self._granted = {
             self._resolve(kind, text, working_folder, f"--{kind}") for kind, text in typed
@@ -97,9 +103,7 @@ class Consent:
     def make_scope(self, agreed: Iterable[Extra]) -> Scope:
         """The scope with these extras. Those that the settings no longer propose do not count."""
         extras = self._granted | {
-            extra
-            for extra in agreed
-            if extra in self.proposed or extra.kind in (ExtraKind.HIDDEN, ExtraKind.LINK)
+            extra for extra in agreed if extra in self.proposed or extra.kind in _FOUND_BY_SCANS
         }
         roots = (extra.path for extra in extras if extra.kind is ExtraKind.ROOT)
         return Scope(next(roots, self.working_folder), self.working_folder, frozenset(extras))
@@ -107,7 +111,10 @@ class Consent:
     def read_answers(self, sellers: Collection[str]) -> dict[Extra, bool]:
         """The extras that were declined for one of these sellers, or agreed to for all."""
         with closing(self._open_history()) as history:
-            stored = [history.read(f"answers {seller}") for seller in sellers]
+            stored = [
+                history.read_inherited(f"answers {x}") | history.read_inherited(f"matches {x}")
+                for x in sellers
+            ]
         answers = {}
         for key in set[bytes]().union(*stored):
             kind, _, path = key.partition(b" ")
@@ -122,11 +129,16 @@ class Consent:
         return self.make_scope(extra for extra, is_agreed in answers.items() if is_agreed)
 
     def record(self, sellers: Iterable[str], extras: Iterable[Extra], is_agreed: bool) -> None:
-        keys = [extra.kind.encode() + b" " + extra.path for extra in extras]
+        keys = defaultdict[str, set[bytes]](set)
+        for kind, path in extras:
+            # Release 0.5.0 may share the history, and fails on an answer of an unknown kind.
+            keys["matches" if kind is ExtraKind.MATCH else "answers"].add(
+                kind.encode() + b" " + path
+            )
         with closing(self._open_history()) as history:
-            for seller in sellers:
-                topic = f"answers {seller}"
-                unanswered = set(keys) - history.read(topic).keys()
+            for seller, word in product(sellers, keys):
+                topic = history.own(f"{word} {seller}")
+                unanswered = keys[word] - history.read(topic).keys()
                 history.put(topic, dict.fromkeys(unanswered, _YES if is_agreed else _NO))
 
     def note_root(self, root: bytes) -> None:
@@ -147,9 +159,21 @@ class Consent:
         """The sellers that have had this project."""
         sellers = set[str]()
         for root in self.list_roots():
-            with closing(History(root)) as history:
-                sellers.update(map(bytes.decode, history.read("sellers")))
+            with closing(History(root, self.token)) as history:
+                sellers |= read_sellers(history)
         return sellers
 
     def _open_history(self) -> History:
-        return History(os.fsdecode(self.widest_root))
+        return History(os.fsdecode(self.widest_root), self.token)
+
+
+def read_sellers(history: History) -> set[str]:
+    """The sellers to which the folder may go without a question."""
+    return set(map(bytes.decode, history.read_inherited(SELLERS_TOPIC)))
+
+
+def note_sellers(history: History, sellers: Iterable[str]) -> bool:
+    """Remember that the folder goes to these sellers. True if one of them is new."""
+    new = set(sellers) - read_sellers(history)
+    history.put(history.own(SELLERS_TOPIC), {seller.encode(): b"" for seller in new})
+    return bool(new)

@@ -15,7 +15,8 @@ from econode.project.policy import Hold
 class Continuation:
     """The held results that a run starts from, and the `locations` of their files.
 
-    The `missing` ones are other sellers'. The `lapsed` ones have just stopped counting.
+    The `missing` ones are other sellers', and for the owner also those of tokens. The `lapsed` ones
+    have just stopped counting.
     """
 
     overlay: dict[bytes, Entry] = field(default_factory=dict)
@@ -52,7 +53,10 @@ def find_continuation(project: Project, scan: Scan, seller: str | None) -> Conti
         counting = [held for held in present if held.counts]
         if not counting:
             continue
-        if not _is_current(unit, results, tree):
+        if not all(map(results.is_own, counting)):
+            if not project.history.token and _is_current(unit, results, tree):
+                continuation.missing += counting
+        elif not _is_current(unit, results, tree):
             continuation.lapsed += counting
         elif counting[0].seller != seller or not all(_fits(held, scan) for held in counting):
             continuation.missing += counting

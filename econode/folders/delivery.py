@@ -15,13 +15,13 @@ from msgspec.structs import replace
 
 from econode.folders import appending, times
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults
-from econode.folders.judging import Incoming, Judge, Run
+from econode.folders.judging import EmptyFate, Incoming, Judge, Run
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
 from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
 from econode.folders.staging import Download, stage
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.project.file_kinds import Classifier, FileKind
+from econode.project.file_kinds import Classifier, FileKind, looks_like_result
 from econode.project.file_sets import remove_journal_suffix
 from econode.project.filtering import RESULTS_FOLDER, is_version_control
 from econode.project.policy import Hold, Origin
@@ -31,6 +31,7 @@ _RUNS_KEPT = 20
 _EDITED = "it changed here during the run, so the results do not reflect that"
 _JOINED = "several runs added lines to it, and all were kept"
 _ONE_KEPT = "several runs made it alike, and one copy is kept; to collect lines, create it first"
+_DROPPED = "it is empty, yet tools would heed it, so it was not made here"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
@@ -74,7 +75,7 @@ class Delivery:
         files = [
             entry
             for entry in times.correct_times(files, ())
-            if entry.kind is Kind.FILE and not self._is_saved(folder + entry.path, entry)
+            if _may_be_result(entry) and not self._is_saved(folder + entry.path, entry)
         ]
         no_chunks = LocalChunks(b"", (), {})
         with (
@@ -189,7 +190,7 @@ class Delivery:
         return None
 
     def _is_start(self, held: Held) -> bool:
-        is_own = held.counts and held.seller == self._run.seller
+        is_own = held.counts and held.seller == self._run.seller and self._results.is_own(held)
         return is_own and held.entry == self._baseline.overlay.get(held.entry.path)
 
     # --- under the lock ---------------------------------------------------------------------------
@@ -213,7 +214,8 @@ class Delivery:
                 incoming[path] = change
             elif path in staged:
                 self._copy_time(change, judge)
-        older = [held for path in changes for held in self._results.list_at(path)]
+        at_paths = (held for path in changes for held in self._results.list_at(path))
+        older = list(filter(self._results.is_own, at_paths))
         for held in filter(self._is_rival, older):
             rival = incoming.get(held.entry.path)
             if rival and fingerprint(rival.entry) != fingerprint(held.entry):
@@ -377,6 +379,7 @@ class Delivery:
         run = self._run
         held = Held(entry=change.entry, reason=change.hold, run=run.name, seller=run.seller)
         held.held_ns = time.time_ns()
+        held.token = self._history.token
         self._results.take(held, change.source, self._is_risky(change.kind))
         return held
 
@@ -384,15 +387,28 @@ class Delivery:
         return kind >= FileKind.OPAQUE and not self._run.is_trusted
 
     def _place(self, changes: list[Incoming]) -> None:
-        self._placer.place(
-            [Step(x.entry, x.source, x.may_execute, x.is_own_source, x.is_append) for x in changes]
-        )
+        dropped = (x.entry.path for x in changes if x.empty_fate is EmptyFate.DROPPED)
+        self.report.remarks |= dict.fromkeys(dropped, _DROPPED)
+        steps = [
+            Step(x.entry, x.source, x.may_execute, x.is_own_source, x.is_append, bool(x.empty_fate))
+            for x in changes
+            if x.empty_fate is not EmptyFate.DROPPED
+        ]
+        self._placer.place(steps)
         users = (Origin.USER, Origin.RUN_THEN_USER)
         self.report.replaced |= {change.entry.path for change in changes if change.origin in users}
         for held in self.report.held:  # only now do the run's new folders exist
             parents = list_parents(held.entry.path)
             held.anchor = next((x for x in parents if is_folder(self._tree.locate(x))), b"")
         self._results.save(self.report.held)
+
+
+def _may_be_result(entry: Entry) -> bool:
+    """Whether a file from outside the project is more than a tool's litter, such as `.viminfo`."""
+    if entry.kind is not Kind.FILE or not entry.content:
+        return False
+    name = os.fsdecode(os.path.basename(entry.path))
+    return not entry.path.startswith(b"HOME/.") or looks_like_result(name)
 
 
 def _is_econodes(path: bytes) -> bool:

@@ -1,15 +1,16 @@
 """Keeps the changes that may not arrive yet. Files wait in `econode-results`, below their job.
 
-A held change counts in later runs at the seller that made it, until it lapses. A lapsed change can
-still be accepted. Callers that change anything hold the folder's lock.
+A held change counts in later runs of the same token at the seller that made it, until it lapses. A
+lapsed change can still be accepted. Callers that change anything hold the folder's lock.
 """
 
 import hashlib
 import os
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 
 import msgspec
+from msgspec.structs import replace
 
 from econode.folders.local_tree import LocalTree, to_path
 from econode.folders.project import Project
@@ -38,6 +39,8 @@ class Held(msgspec.Struct, kw_only=True):
     runs: list[str] = []
     """The latest runs that made the change or started from it."""
     seller: str = ""
+    token: str | None = None
+    """The id of the job's access token; empty for the owner. None if release 0.5.0 held it."""
     held_ns: int = 0
     location: bytes = b""
     stamp: tuple[int, int] = (0, 0)
@@ -81,6 +84,19 @@ class HeldResults:
 
     def list_at(self, path: bytes) -> list[Held]:
         return _decode(self._history.read_prefixed(_TOPIC, path + b"\0"))
+
+    def is_own(self, held: Held) -> bool:
+        """Whether a change is of the acting token. Another's could run with this one's rights."""
+        return (held.token or "") == self._history.token
+
+    def complete_tokens(self, find_token: Callable[[str], str]) -> None:
+        """Give earlier releases' records the token of their job. Takes the folder's lock."""
+        jobs = {get_job(held.run) for held in self.list_all() if held.token is None}
+        if not (tokens := {job: find_token(job) for job in jobs}):
+            return
+        with self._history.lock_folder():
+            records = [held for held in self.list_all() if get_job(held.run) in tokens]
+            self.save(replace(held, token=tokens[get_job(held.run)]) for held in records)
 
     def save(self, records: Iterable[Held]) -> None:
         self._history.put(_TOPIC, {held.key: msgspec.msgpack.encode(held) for held in records})

@@ -20,6 +20,9 @@ CREATE TABLE IF NOT EXISTS notes (
     PRIMARY KEY (topic, key)
 );
 """
+EMPTY_TOPIC = "delivered empty"
+"""The fingerprints of the files and folders that have arrived only because they were empty."""
+_TOKEN_MARK = " of token "
 _JOB_KEPT_SECONDS = 90 * 86_400
 _UNFETCHED_KEPT_SECONDS = 400 * 86_400
 """A command may run for a year, and its seller keeps the results for two more weeks."""
@@ -39,10 +42,12 @@ def locate_history(folder: str) -> Path:
 class History:
     """A key-value store in SQLite, grouped by topic. Topics that begin with "job " expire.
 
+    `token` is the id of the access token that acts, and empty for the node's owner.
     Thread-safe; methods raise Problem.
     """
 
-    def __init__(self, folder: str) -> None:
+    def __init__(self, folder: str, token: str = "") -> None:
+        self.token = token
         self._path = locate_history(folder)
         self._lock = threading.Lock()
         with self._lock_database():
@@ -54,6 +59,18 @@ class History:
             with self._db:
                 ages = _JOB_KEPT_SECONDS, _UNFETCHED_KEPT_SECONDS
                 self._db.execute(_EXPIRE, [time.time() - age for age in ages])
+
+    def own(self, topic: str) -> str:
+        """The name of a topic that the owner and each token have separately."""
+        return f"{topic}{_TOKEN_MARK}{self.token}" if self.token else topic
+
+    def list_everybodys(self, topic: str) -> list[str]:
+        """The names of such a topic for the owner and for all tokens."""
+        return [topic, *self.list_topics(f"{topic}{_TOKEN_MARK}*")]
+
+    def read_inherited(self, topic: str) -> dict[bytes, bytes]:
+        """Read a topic in which the owner's answers count for tokens too, but not the reverse."""
+        return (self.read(self.own(topic)) if self.token else {}) | self.read(topic)
 
     def get(self, topic: str, key: bytes = b"") -> bytes | None:
         with self._lock_database():

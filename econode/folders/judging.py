@@ -8,10 +8,12 @@ import os
 from collections import defaultdict
 from collections.abc import Mapping
 from dataclasses import dataclass
+from enum import Enum, auto
 from functools import cache, cached_property
 
 from econode.folders.approvals import Approvals, find_place
 from econode.folders.baseline import Baseline
+from econode.folders.history import EMPTY_TOPIC
 from econode.folders.local_tree import (
     UNREADABLE,
     LocalTree,
@@ -27,6 +29,13 @@ from econode.project import file_kinds
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import FileSets, Store, remove_journal_suffix
 from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
+
+
+class EmptyFate(Enum):
+    """What becomes of an empty file or folder that would be held if it had content."""
+
+    ARRIVES = auto()
+    DROPPED = auto()
 
 
 @dataclass(slots=True)
@@ -50,6 +59,7 @@ class Incoming:
     set_root: bytes = b""
     store: Store | None = None
     store_rest: bytes = b""
+    empty_fate: EmptyFate | None = None
 
     @property
     def local_fingerprint(self) -> bytes:
@@ -92,7 +102,9 @@ class Judge:
         self._placed = placed
         self._history = tree.project.history
         self._approvals = Approvals(self._history, run.seller, terms.working_folder)
-        self._classifier = Classifier(tree.project.folder, os.fsdecode(terms.working_folder))
+        self._classifier = Classifier(
+            tree.project.folder, os.fsdecode(terms.working_folder), self._has_users_settings
+        )
         self._tracked = TrackedPaths()
         self._sets = FileSets(self._exists_anywhere)
         # A seller can make any folder look like a store, so only the user's stores widen a right.
@@ -100,7 +112,19 @@ class Judge:
         self._has_users_source = cache(self._search_users_source)
 
     def _is_users(self, path: bytes) -> bool:
-        return self._tree.exists(path) and not self._history.get("delivered", path)
+        if not self._tree.exists(path) or self._history.get("delivered", path):
+            return False
+        came_empty = self._history.get(EMPTY_TOPIC, path)
+        return not came_empty or came_empty != self._tree.read_fingerprint(path)
+
+    def _has_users_settings(self, folder: str) -> bool:
+        """Searched once for a job, which may have thousands of parts."""
+        topic = f"job {self._run.job} settings"
+        if (known := self._history.get(topic, os.fsencode(folder))) is None:
+            paths = map(os.fsencode, file_kinds.list_settings(self._tree.project.folder, folder))
+            known = next(filter(self._is_users, paths), b"")
+            self._history.put(topic, {os.fsencode(folder): known})
+        return bool(known)
 
     def _exists_anywhere(self, path: bytes) -> bool:
         return path in self._changes or path in self._baseline.sent or self._tree.exists(path)
@@ -119,6 +143,7 @@ class Judge:
             self._assign_set(change, reshaped)
             policy_hold = self.apply_policy(change)
             change.hold = change.hold or self._find_conflict(change, making_way) or policy_hold
+        self._release_empty(incoming)
         self._hold_twins(incoming)
         self._check_stores_and_open_files(incoming)
         _hold_whole_sets(incoming)
@@ -165,7 +190,8 @@ class Judge:
         is_output = (path + b"/").startswith(tuple(self._terms.outputs))
         change.may_execute = self._run.is_trusted or approval is not Approval.NONE
         rights = Rights(self._run.is_trusted, is_output, self._terms.may_replace_data, approval)
-        change.is_held_if_new = judge(Change(new_kind, Origin.ABSENT), rights) is not None
+        is_doubtful = judge(Change(new_kind, Origin.ABSENT), rights) is not None
+        change.is_held_if_new = is_doubtful and not _must_drop(change.entry, new_kind)
         return judge(facts, rights)
 
     def _joins_users_folder(self, change: Incoming) -> bool:
@@ -186,7 +212,8 @@ class Judge:
         )
 
     def _find_origin(self, path: bytes, local_fingerprint: bytes) -> Origin:
-        if not local_fingerprint:
+        # What came only because it was empty gives the seller no right to fill it.
+        if not local_fingerprint or local_fingerprint == self._history.get(EMPTY_TOPIC, path):
             return Origin.ABSENT
         delivered = self._history.get("delivered", path)
         if not delivered:
@@ -256,6 +283,27 @@ class Judge:
             roots.append(change.store.root)
         change.set_root = min(roots, key=len, default=b"")
 
+    def _release_empty(self, incoming: dict[bytes, Incoming]) -> None:
+        """Hold nothing new that is empty, unless it belongs with something else that is held."""
+        empty = {
+            path
+            for path, change in incoming.items()
+            if change.hold in (Hold.CODE, Hold.OPAQUE, Hold.UNKNOWN)
+            and _is_empty(change.entry)
+            and change.origin is Origin.ABSENT
+            and not (change.store or self._tree.is_linked(path))
+        }
+        others = [x for path, x in incoming.items() if x.hold and path not in empty]
+        held_sets = {change.set_root for change in others} - {b""}
+        held_folders = {parent for change in others for parent in list_parents(change.entry.path)}
+        for path in empty - held_folders:
+            change = incoming[path]
+            must_drop = _must_drop(change.entry, change.kind)
+            is_in_held_package = must_drop and os.path.dirname(path) in held_folders
+            if not (change.set_root in held_sets or is_in_held_package):
+                change.hold = None
+                change.empty_fate = EmptyFate.DROPPED if must_drop else EmptyFate.ARRIVES
+
     def _hold_twins(self, incoming: dict[bytes, Incoming]) -> None:
         """Hold all but one of the new paths that would be the same file here."""
         first_kinds: dict[bytes, Kind] = {}
@@ -320,6 +368,15 @@ class Judge:
             for parent in list_parents(path):
                 paths_by_folder[parent].append(path)
         return paths_by_folder
+
+
+def _is_empty(entry: Entry) -> bool:
+    return entry.kind in (Kind.FILE, Kind.FOLDER) and not entry.content
+
+
+def _must_drop(entry: Entry, kind: FileKind) -> bool:
+    is_empty_file = entry.kind is Kind.FILE and not entry.content
+    return is_empty_file and file_kinds.matters_when_empty(os.fsdecode(entry.path), kind)
 
 
 def _changes_shape(change: Incoming) -> bool:

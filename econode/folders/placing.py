@@ -14,6 +14,7 @@ from typing import NamedTuple
 import msgspec
 
 from econode.folders.held import Held
+from econode.folders.history import EMPTY_TOPIC
 from econode.folders.local_tree import LocalTree, fingerprint, is_folder, to_path
 from econode.formats.commands.manifest import Entry, Kind
 from econode.machine.syncing import sync_path
@@ -70,6 +71,8 @@ class Step(NamedTuple):
     """The user's source stays the user's, even after a run has changed it."""
     is_append: bool = False
     """Whether the new file begins with the whole old one."""
+    needs_to_be_empty: bool = False
+    """Whether it would be held if it had content."""
 
 
 class Former(msgspec.Struct, array_like=True):
@@ -103,10 +106,13 @@ class Placer:
         journal = {step.entry.path: self._make_journal_entry(step) for step in steps}
         self._history.put(self._topic, journal | self._back_up_databases(journal))
         results = [step.entry.path for step in steps if not self._stays_users(step)]
+        empty = {step.entry.path for step in steps if step.needs_to_be_empty}
         try:
             self.apply(steps)
         finally:
             delivered = {path: self.placed[path] for path in results if path in self.placed}
+            came_empty = {path: delivered.pop(path) for path in empty & delivered.keys()}
+            self._history.put(EMPTY_TOPIC, came_empty)
             self._history.put("delivered", delivered)
 
     def _stays_users(self, step: Step) -> bool:

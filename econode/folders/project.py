@@ -15,27 +15,28 @@ from econode.folders.history import History
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
 from econode.problem import Problem
-from econode.project.environment_secrets import Secrets, contains_credentials
+from econode.project.environment_secrets import Finding, Secrets, search_secrets
 from econode.project.filtering import judge_name
 from econode.project.ignoring import IGNORE_FILE
 from econode.project.writing import ReplacedFiles
 from econode.version import get_version
 
-_SECRET_SEARCH_BYTES = 1 << 20
+SECRET_SEARCH_BYTES = 1 << 20
 _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
 
-_INDEX_FORMAT = 2
+_INDEX_FORMAT = 3
 
 
 class _Indexed(msgspec.Struct, array_like=True, gc=False):
     """What is known of a file while its stamp stays the same."""
 
     stamp: Stamp
-    recipe: bytes
+    recipe: bytes | None
+    """None if the file was only searched for secrets."""
     has_plain_name: bool
-    has_secret: bool
+    finding: Finding
     secrets_digest: bytes
     """Identifies the variables' secrets that were sought."""
 
@@ -55,10 +56,10 @@ class Project:
     A `path` is a name in a manifest, and a `location` is an absolute path on this machine.
     """
 
-    def __init__(self, folder: str, sent_names: Collection[str] = ()) -> None:
+    def __init__(self, folder: str, sent_names: Collection[str] = (), token: str = "") -> None:
         self.folder = folder
         self.prefix = os.path.join(os.fsencode(folder), b"")
-        self.history = History(folder)
+        self.history = History(folder, token)
         self._secrets = Secrets(os.environ, sent_names)
         self._index: dict[bytes, _Indexed] = {}
         self._is_index_changed = False
@@ -88,7 +89,9 @@ class Project:
     def find_plain(self, path: bytes, status: os.stat_result) -> Entry | None:
         """A file's entry, if the index knows that neither its name nor its content is private."""
         indexed = self._index.get(path)
-        if indexed is None or indexed.has_secret or not indexed.has_plain_name:
+        if indexed is None or indexed.recipe is None:
+            return None
+        if any(indexed.finding) or not indexed.has_plain_name:
             return None
         if indexed.stamp != make_stamp(status) or indexed.secrets_digest != self._secrets_digest:
             return None
@@ -109,27 +112,32 @@ class Project:
         entry, _ = self.read_file(path, location, status, lambda _: None)
         return entry
 
+    def is_indexed(self, path: bytes, status: os.stat_result) -> bool:
+        """Whether `read_file` can do without reading the whole file."""
+        indexed = self._find_indexed(path, status)
+        return indexed is not None and indexed.recipe is not None
+
+    def search_file(self, path: bytes, location: bytes, status: os.stat_result) -> Finding:
+        """Search the beginning of a regular file for secrets. Raises OSError."""
+        indexed = self._find_indexed(path, status)
+        if indexed is not None and indexed.secrets_digest == self._secrets_digest:
+            return indexed.finding
+        is_settled = _is_settled(path, status)
+        with open(os.open(location, READ_FLAGS), "rb") as file:
+            finding = search_secrets(file.read(SECRET_SEARCH_BYTES), self._secrets)
+        if is_settled:
+            self._put(path, status, indexed.recipe if indexed else None, finding)
+        return finding
+
     def read_file(
         self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> tuple[Entry, bool]:
-        """A regular file's entry, and whether its content may hold a secret. Raises OSError."""
-        indexed = self._index.get(path)
-        if indexed is None or indexed.stamp != make_stamp(status):
-            indexed = self._index_file(path, location, status, on_read)
-        if indexed.secrets_digest != self._secrets_digest:
-            with open(location, "rb") as file:
-                head = file.read(_SECRET_SEARCH_BYTES)
-            indexed.has_secret = contains_credentials(head, self._secrets)
-            indexed.secrets_digest = self._secrets_digest
-            self._is_index_changed = True
-        return _make_entry(path, indexed.recipe, status), indexed.has_secret
-
-    def _index_file(
-        self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
-    ) -> _Indexed:
-        has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
-        settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
-        is_settled = time.time_ns() > settled_ns
+    ) -> tuple[Entry, Finding]:
+        """A regular file's entry, and the secrets that it may hold. Raises OSError."""
+        indexed = self._find_indexed(path, status)
+        if indexed is not None and indexed.recipe is not None:
+            entry = _make_entry(path, indexed.recipe, status)
+            return entry, self.search_file(path, location, status)
+        is_settled = _is_settled(path, status)
         recipe = bytearray()
         head = b""
         descriptor = os.open(location, READ_FLAGS)
@@ -137,20 +145,38 @@ class Project:
             for chunk in chunking.cut_file(descriptor, status.st_size):
                 recipe += manifest.make_key(chunk)
                 on_read(len(chunk))
-                if len(head) < _SECRET_SEARCH_BYTES:
+                if len(head) < SECRET_SEARCH_BYTES:
                     head += chunk
+            is_searched = indexed is not None and indexed.stamp == make_stamp(os.fstat(descriptor))
         finally:
             os.close(descriptor)
+        if is_searched:
+            finding = self.search_file(path, location, status)
+        else:
+            finding = search_secrets(head[:SECRET_SEARCH_BYTES], self._secrets)
+        if is_settled:
+            self._put(path, status, bytes(recipe), finding)
+        return _make_entry(path, bytes(recipe), status), finding
+
+    def _find_indexed(self, path: bytes, status: os.stat_result) -> _Indexed | None:
+        indexed = self._index.get(path)
+        return indexed if indexed is not None and indexed.stamp == make_stamp(status) else None
+
+    def _put(
+        self, path: bytes, status: os.stat_result, recipe: bytes | None, finding: Finding
+    ) -> None:
         has_plain_name = judge_name(path.rpartition(b"/")[2]) is None
-        has_secret = contains_credentials(head, self._secrets)
-        indexed = _Indexed(
-            make_stamp(status), bytes(recipe), has_plain_name, has_secret, self._secrets_digest
-        )
-        # SQLite writes its shared memory through a mapping, which may leave the stamp as it was.
-        if is_settled and not path.endswith(b"-shm"):
-            self._index[path] = indexed
-            self._is_index_changed = True
-        return indexed
+        stamp = make_stamp(status)
+        self._index[path] = _Indexed(stamp, recipe, has_plain_name, finding, self._secrets_digest)
+        self._is_index_changed = True
+
+
+def _is_settled(path: bytes, status: os.stat_result) -> bool:
+    """Whether any further change of a file would also change its stamp."""
+    has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
+    settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
+    # SQLite writes its shared memory through a mapping, which may leave the stamp as it was.
+    return time.time_ns() > settled_ns and not path.endswith(b"-shm")
 
 
 def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:

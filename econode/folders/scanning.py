@@ -1,10 +1,12 @@
 """Lists the files that go to a seller, and says why each of the others stays."""
 
+import hashlib
 import os
 import stat
 import time
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from typing import NamedTuple
@@ -12,17 +14,34 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from econode.errors import Error
-from econode.folders.project import Project
+from econode.folders.history import EMPTY_TOPIC
+from econode.folders.project import SECRET_SEARCH_BYTES, Project
 from econode.folders.repository import TrackedPaths
 from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.problem import Problem
+from econode.project.environment_secrets import Finding
 from econode.project.file_kinds import has_source_suffix
-from econode.project.filtering import RESULTS_FOLDER, Omission, is_environment, judge_name
+from econode.project.filtering import (
+    RESULTS_FOLDER,
+    Omission,
+    is_environment,
+    is_key_file,
+    judge_name,
+)
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
 
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
+_UNASKED = (Omission.SECRET, Omission.TOO_LONG)
+"""Omissions that the user has neither chosen, nor is told of in another way."""
+
+MakeMeter = Callable[[int], Callable[[int], None]]
+"""Gets the bytes that are about to be read. Returns a function that gets the size of each part."""
+
+
+def show_nothing(_: int) -> Callable[[int], None]:
+    return lambda _: None
 
 
 @dataclass
@@ -35,6 +54,8 @@ class Scan:
     left: dict[bytes, Omission] = field(default_factory=dict)
     wanted: dict[bytes, Extra] = field(default_factory=dict)
     """The consent that would send a path which is left."""
+    missed: set[bytes] = field(default_factory=set)
+    """The paths that are left although a run is likely to need them: source or tracked files."""
     links: dict[bytes, bytes] = field(default_factory=dict)
     """The real targets of the links that were followed. The seller gets their content instead."""
     results_folders: list[bytes] = field(default_factory=list)
@@ -67,32 +88,44 @@ class _Folder(NamedTuple):
     """The consent that the folder's entries lack."""
 
 
-def scan_project(
-    project: Project, scope: Scope, on_read: Callable[[int], None] = lambda _: None
-) -> Scan:
-    """List and hash the files to send. `on_read` gets each chunk's size. Raises Problem."""
-    scan = _Scanner(project, scope, on_read).run()
+class _File(NamedTuple):
+    """A regular file whose name may go. Its entry belongs into `entries`."""
+
+    entries: dict[bytes, Entry]
+    path: bytes
+    location: bytes
+    status: os.stat_result
+    is_forced: bool
+    has_doubtful_name: bool
+
+
+def scan_project(project: Project, scope: Scope, make_meter: MakeMeter = show_nothing) -> Scan:
+    """List and hash the files to send. Raises Problem."""
+    scanner = _Scanner(project, scope)
+    scanner.list_all()
+    scan = scanner.read_all(make_meter)
     project.save_index(scan.entries, scan.included, scan.left)
     return scan
 
 
-def survey_project(project: Project, scope: Scope, open_extras: set[Extra]) -> Survey:
-    """Measure what would go if the user agreed to everything. Reads no file. Raises Problem.
-
-    `open_extras` are the parts of `scope` to which the user has yet to agree.
-    """
-    surveyor = _Surveyor(project, scope, open_extras)
-    surveyor.run()
-    return surveyor.survey
+@contextmanager
+def _explain_errors() -> Iterator[None]:
+    try:
+        yield
+    except Error as error:
+        raise Problem(error.type, error.detail, remedy=error.remedy) from None
+    except OSError as error:
+        detail = f"{os.fsdecode(error.filename or 'a file')} cannot be read: {error.strerror}"
+        raise Problem("unreadable", detail, remedy=f"name it in {IGNORE_FILE}") from None
 
 
 class _Scanner:
-    """One pass over a scope."""
+    """One pass over a scope. All is listed before any file is read, so that the total is known."""
 
-    def __init__(self, project: Project, scope: Scope, on_read: Callable[[int], None]) -> None:
+    def __init__(self, project: Project, scope: Scope) -> None:
         self._project = project
         self._scope = scope
-        self._on_read = on_read
+        self._unread: list[_File] = []
         self._scan = Scan()
         self._tracked = TrackedPaths()
         self._includes = scope.list_paths(ExtraKind.INCLUDE)
@@ -101,10 +134,10 @@ class _Scanner:
         self._entries = self._scan.entries
         self._prefix = project.prefix
 
-    def run(self) -> Scan:
+    def list_all(self) -> None:
         scope = self._scope
         check_root(scope.root)
-        try:
+        with _explain_errors():
             self._waiting.append(_Folder(b"", load_ignore_rules(scope.root), (scope.root,)))
             self._visit_waiting()
             working_folder = scope.to_relative(scope.working_folder)
@@ -113,12 +146,38 @@ class _Scanner:
             self._prefix = b""
             for path in scope.list_outside_includes():
                 self._visit_include(path)
-        except Error as error:
-            raise Problem(error.type, error.detail, remedy=error.remedy) from None
-        except OSError as error:
-            detail = f"{os.fsdecode(error.filename or 'a file')} cannot be read: {error.strerror}"
-            raise Problem("unreadable", detail, remedy=f"name it in {IGNORE_FILE}") from None
+
+    def read_all(self, make_meter: MakeMeter) -> Scan:
+        new = (x for x in self._unread if not self._project.is_indexed(x.path, x.status))
+        on_read = make_meter(sum(file.status.st_size for file in new))
+        with _explain_errors():
+            for file in self._unread:
+                with suppress(FileNotFoundError):  # it was deleted meanwhile
+                    self._read(file, on_read)
+        for path, omission in self._scan.left.items():
+            if omission in _UNASKED and self._is_needed(os.path.join(self._scope.root, path)):
+                self._scan.missed.add(path)
         return self._scan
+
+    def _read(self, file: _File, on_read: Callable[[int], None]) -> None:
+        status = os.lstat(file.location)  # the listing may be minutes old
+        if not stat.S_ISREG(status.st_mode):
+            self._scan.left[file.path] = Omission.SPECIAL
+            return
+        entry, finding = self._project.read_file(file.path, file.location, status, on_read)
+        match = _identify_match(file, finding, entry.recipe)
+        if file.is_forced or not (finding.has_key or match) or match in self._scope.extras:
+            file.entries[file.path] = entry
+            return
+        self._scan.left[file.path] = Omission.SECRET
+        if match and file.location in self._tracked:
+            self._scan.wanted[file.path] = match
+
+    def _is_needed(self, location: bytes) -> bool:
+        names = [location]
+        with suppress(OSError):  # it is no folder
+            names += os.listdir(location)
+        return any(map(has_source_suffix, map(os.fsdecode, names))) or location in self._tracked
 
     def _add_folders(self, paths: list[bytes]) -> None:
         self._entries.update((path, Entry(path, Kind.FOLDER)) for path in paths if path)
@@ -144,7 +203,7 @@ class _Scanner:
             names = os.listdir(self._prefix + folder.prefix)
         except FileNotFoundError:
             return []
-        if len(self._entries) + len(names) > manifest.ENTRIES_MAX:
+        if len(self._entries) + len(self._unread) + len(names) > manifest.ENTRIES_MAX:
             detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"
             raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
         return names
@@ -202,7 +261,13 @@ class _Scanner:
         if stat.S_ISREG(status.st_mode):
             if (status.st_dev, status.st_ino) in self._own_outputs:
                 return Omission.OWN_OUTPUT
-            return self._add_file(folder, path, location, status, is_forced)
+            # Source code is judged by its content alone.
+            is_doubtful = folder.restriction is Omission.SECRET
+            is_doubtful = is_doubtful and not has_source_suffix(os.fsdecode(path))
+            self._add_file(
+                folder, _File(self._entries, path, location, status, is_forced, is_doubtful)
+            )
+            return None
         if stat.S_ISLNK(status.st_mode):
             return self._add_link(folder, path)
         if not stat.S_ISDIR(status.st_mode):
@@ -214,14 +279,8 @@ class _Scanner:
         self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
         return None
 
-    def _add_file(
-        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
-    ) -> Omission | None:
-        entry, has_secret = self._project.read_file(path, location, status, self._on_read)
-        if has_secret and not is_forced:
-            return Omission.SECRET
-        self._entries[path] = entry
-        return None
+    def _add_file(self, folder: _Folder, file: _File) -> None:
+        self._unread.append(file)
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
         return extra in self._scope.extras
@@ -242,7 +301,8 @@ class _Scanner:
         if omission is Omission.HIDDEN:
             return self._judge_hidden(folder, path)
         if omission is Omission.SECRET and location in self._tracked:
-            if os.path.isdir(location) or has_source_suffix(os.fsdecode(path)):
+            is_source = os.path.isdir(location) or has_source_suffix(os.fsdecode(path))
+            if is_source or not is_key_file(os.path.basename(path)):
                 return folder._replace(restriction=omission)
         elif omission is Omission.EDITOR and self._is_known(path):
             return folder._replace(restriction=folder.restriction or omission)
@@ -278,6 +338,8 @@ class _Scanner:
         location = self._prefix + path
         if path in self._delivered or path in self._delivered_parents:
             return True
+        if path in self._came_empty and (os.path.isdir(location) or not os.lstat(location).st_size):
+            return True
         named_paths = (self._scope.working_folder, *self._includes)
         return any(is_within(named, location) for named in named_paths) or location in self._tracked
 
@@ -286,6 +348,12 @@ class _Scanner:
         """The hidden paths that runs have delivered."""
         delivered = self._project.history.read("delivered").items()
         return {path for path, fingerprint in delivered if fingerprint and b"/." in b"/" + path}
+
+    @cached_property
+    def _came_empty(self) -> set[bytes]:
+        """A seller may make these unasked, so they open nothing that the user puts there."""
+        paths = self._project.history.read(EMPTY_TOPIC)
+        return {*paths, *(parent for path in paths for parent in list_parents(path))}
 
     @cached_property
     def _delivered_parents(self) -> set[bytes]:
@@ -339,13 +407,35 @@ class _Scanner:
         return {path: os.path.realpath(path) for path in paths}
 
 
-class _Surveyor(_Scanner):
-    """A pass that assumes every consent, and only counts."""
+class Surveyor(_Scanner):
+    """Measures what would go if the user agreed to everything. Methods raise Problem.
+
+    `open_extras` are the parts of `scope` to which the user has yet to agree.
+    """
 
     def __init__(self, project: Project, scope: Scope, open_extras: set[Extra]) -> None:
-        super().__init__(project, scope, lambda _: None)
+        super().__init__(project, scope)
         self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
+        self._files: list[_File] = []
         self.survey = Survey()
+
+    def search_tracked(self, make_meter: MakeMeter) -> None:
+        """Add the weak matches of secrets to the survey. `list_all` alone reads no file."""
+        files = [x for x in self._files if not x.is_forced and x.location in self._tracked]
+        sizes = [min(file.status.st_size, SECRET_SEARCH_BYTES) for file in files]
+        on_read = make_meter(sum(sizes))
+        for file, size in zip(files, sizes, strict=True):
+            with suppress(OSError):  # the scan reports that, if the file goes
+                if match := self._search(file):
+                    self._has_consent(file.path, match)
+            on_read(size)
+
+    def _search(self, file: _File) -> Extra | None:
+        place = file.path, file.location, os.lstat(file.location)
+        if not file.has_doubtful_name:
+            return _identify_match(file, self._project.search_file(*place), b"")
+        entry, finding = self._project.read_file(*place, show_nothing(0))
+        return _identify_match(file, finding, entry.recipe)
 
     def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
         return names
@@ -363,12 +453,11 @@ class _Surveyor(_Scanner):
         except OSError:  # the scan reports that, if the folder goes
             return []
 
-    def _add_file(
-        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
-    ) -> None:
-        extra = self._find_needed_extra(folder, path)
+    def _add_file(self, folder: _Folder, file: _File) -> None:
+        extra = self._find_needed_extra(folder, file.path)
         self.survey.files[extra] += 1
-        self.survey.sizes[extra] += status.st_size
+        self.survey.sizes[extra] += file.status.st_size
+        self._files.append(file)
 
     def _find_needed_extra(self, folder: _Folder, path: bytes) -> Extra | None:
         """The consent towards whose size a path counts."""
@@ -381,6 +470,14 @@ class _Surveyor(_Scanner):
             if extra.kind is not ExtraKind.OUTPUTS and is_within(location, extra.path):
                 return extra
         return None
+
+
+def _identify_match(file: _File, finding: Finding, recipe: bytes) -> Extra | None:
+    """The consent that a file needs for weak matches. For a doubtful name, all content matches."""
+    if finding.has_key or not (finding.weak_digest or file.has_doubtful_name):
+        return None
+    digest = hashlib.sha256(recipe).digest() if file.has_doubtful_name else finding.weak_digest
+    return Extra(ExtraKind.MATCH, file.location + b"\0" + digest)
 
 
 def _judge_path(path: bytes, name: bytes) -> Omission | None:

@@ -17,13 +17,15 @@ class ExtraKind(StrEnum):
     INCLUDE = "include"
     OUTPUTS = "outputs"
     PACKAGE = "package"
+    MATCH = "match"
 
 
 class Extra(NamedTuple):
     """Something beyond the plain files of the current folder, which needs the user's consent.
 
     The `path` of a link is its real target, so that a link that is redirected needs a new consent.
-    That of an installed package is its name.
+    That of an installed package is its name. That of a file's weak matches of secrets is the file's
+    path, a zero byte and a digest of the matches, so that a new match needs a new consent.
     """
 
     kind: ExtraKind

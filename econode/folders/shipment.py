@@ -1,6 +1,6 @@
 """Everything that one job takes to its sellers."""
 
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
@@ -8,7 +8,7 @@ from econode.folders import empty_repository
 from econode.folders.baseline import Baseline, make_terms
 from econode.folders.continuing import Continuation, find_continuation
 from econode.folders.project import LocalChunks, Project
-from econode.folders.scanning import Scan, scan_project
+from econode.folders.scanning import MakeMeter, Scan, scan_project, show_nothing
 from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry
 
@@ -51,14 +51,14 @@ def pack(
     scope: Scope,
     seller: str | None,
     may_replace_data: bool = True,
-    on_read: Callable[[int], None] = lambda _: None,
+    make_meter: MakeMeter = show_nothing,
 ) -> Shipment:
     """Scan a project for a job at `seller`; None stands for several machines.
 
     Raises Problem or OSError.
     """
     with project.history.lock_folder():  # else the scan could see half of a delivery
-        scan = scan_project(project, scope, on_read)
+        scan = scan_project(project, scope, make_meter)
         continuation = find_continuation(project, scan, seller)
     terms = make_terms(scope, scan, may_replace_data)
     baseline = Baseline(terms, scan.entries, continuation.overlay, continuation.sets)

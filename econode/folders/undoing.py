@@ -97,7 +97,7 @@ def _restore_held(project: Project, job: str, report: Report) -> None:
         elif held.counts:
             held.counts = False
             report.remarks[held.entry.path] = "this job's version stays held, but no longer counts"
-    taken = {held.entry.path for held in records if held.counts}
+    taken = {held.entry.path for held in records if held.counts and results.is_own(held)}
     topic = f"job {job} superseded"
     for data in project.history.read(topic).values():
         held, backup = msgspec.msgpack.decode(data, type=tuple[Held, bytes])

@@ -9,8 +9,9 @@ import hashlib
 import os
 import re
 from collections.abc import Collection, Mapping
+from typing import NamedTuple
 
-from econode.project.secret_files import holds_secret, to_utf8
+from econode.project.secret_files import holds_key, list_weak_matches, to_utf8
 
 _SECRET_NAME = re.compile(
     r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"
@@ -67,10 +68,26 @@ def is_secret_variable(name: str, value: str, secrets: Secrets) -> bool:
     return bool(_list_secrets(name, value)) or contains_credentials(os.fsencode(value), secrets)
 
 
+class Finding(NamedTuple):
+    """What a file's content seems to hold."""
+
+    has_key: bool = False
+    """A key in a known format, or one of the environment's secrets."""
+    weak_digest: bytes = b""
+    """Identifies all weak matches; empty if there is none, or if there is a key."""
+
+
+def search_secrets(content: bytes, secrets: Secrets) -> Finding:
+    readings = {content, to_utf8(content)}  # A binary file may only seem to be UTF-16.
+    if any(secrets.find(text) or holds_key(text) for text in readings):
+        return Finding(has_key=True)
+    matches = sorted({match for text in readings for match in list_weak_matches(text)})
+    return Finding(weak_digest=hashlib.sha256(repr(matches).encode()).digest() if matches else b"")
+
+
 def contains_credentials(content: bytes, secrets: Secrets) -> bool:
     """Whether a file holds a key, a token, a password, or one of the environment's `secrets`."""
-    readings = {content, to_utf8(content)}  # A binary file may only seem to be UTF-16.
-    return any(secrets.find(text) or holds_secret(text) for text in readings)
+    return any(search_secrets(content, secrets))
 
 
 def explain_secret(name: str) -> str:

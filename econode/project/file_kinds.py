@@ -9,6 +9,7 @@ import json
 import os
 import re
 import sys
+from collections.abc import Callable, Iterator
 from enum import IntEnum, auto
 from functools import cache, cached_property
 from pathlib import Path
@@ -22,6 +23,8 @@ class FileKind(IntEnum):
     DATA = auto()
     TEXT = auto()
     """Harmless as a new file. An existing one may hold the user's settings."""
+    SETTINGS = auto()
+    """Structured text outside the folders for results. Some tool may obey it, wherever it lies."""
     UNKNOWN = auto()
     OPAQUE = auto()
     """Checkpoints, binaries and tools' state, which can run code when they are loaded."""
@@ -52,8 +55,16 @@ _RESULT_NAME = re.compile(
 )
 _SETTINGS_NAME = re.compile("conf|cfg|setting|param|option|schema|args", re.IGNORECASE)
 _TEXT_SUFFIX = _compile_suffix_pattern("txt text")
-_SUBFOLDER_TEXT_SUFFIX = _compile_suffix_pattern("json ya?ml toml md xml")
-"""Suffixes that are harmless only in subfolders: at a project's top they may configure tools."""
+_STRUCTURED_SUFFIX = _compile_suffix_pattern("json ya?ml toml md xml")
+_RESULT_FOLDERS = ("results", "out", "output", "outputs", "runs", "logs", "reports")
+_FOLDERS_READ_WHOLE = ("inventory", "inventories", "library")
+"""Ansible takes the files in these folders as settings or modules, whatever their endings are."""
+_HDF5_SUFFIX = _compile_suffix_pattern("h5 hdf5?")
+_CHECKPOINT_SUFFIX = _compile_suffix_pattern(
+    "p pkl pck pickle joblib dill pth? ckpt keras rdata rda rds"
+)
+_LOADED_SUFFIX = _compile_suffix_pattern(r"py[cdoz] so(\.[0-9.]+)? cfg ini conf")
+"""Even an empty file of these kinds hides a module, or the settings of a folder above."""
 _CODE_SUFFIX = _compile_suffix_pattern(r"""
     py[iwx]? pxd ipy ipynb r [rq]md jl m rb gemspec rake p[lm] php lua tcl el vim
     [cm]?[jt]sx? vue svelte rs go [ch](c|h|pp|xx)? cu f(90|95)? java kts? scala sbt groovy
@@ -63,7 +74,6 @@ _CODE_SUFFIX = _compile_suffix_pattern(r"""
 """)
 _OPAQUE_SUFFIX = _compile_suffix_pattern(r"""
     py[cdoz] wasm so(\.[0-9.]+)? dylib dll exe egg whl jar class dist-info egg-info lock
-    p pkl pck pickle joblib dill pth? ckpt rdata rda rds
 """)
 _HANDWRITTEN_SUFFIX = _compile_suffix_pattern("""
     sql hql cuh hip cl glsl hlsl wgsl metal [it]pp inl inc pxi for f(77|03|08) asm s mm s?vh? vhdl?
@@ -113,10 +123,21 @@ _PROJECT_MARKERS = (".git", "pyproject.toml", "package.json", "Cargo.toml")
 class Classifier:
     """Classifies paths within a project's `folder`. It caches, so use one for one delivery.
 
-    Tools look for settings at the project's top, and in the `working_folder` below it.
+    The project's tops are the folder itself and the `working_folder` below it. Structured text is
+    harmless only in their folders for results, unless `has_users_settings` says that the user keeps
+    such files in one.
     """
 
-    def __init__(self, folder: str, working_folder: str = "") -> None:
+    def __init__(
+        self,
+        folder: str,
+        working_folder: str = "",
+        has_users_settings: Callable[[str], bool] = lambda _: True,
+    ) -> None:
+        self._result_folders = {
+            os.path.join(top, name) for top in ("", working_folder) for name in _RESULT_FOLDERS
+        }
+        self._has_users_settings = cache(has_users_settings)
         self._folder = Path(os.path.realpath(folder))
         self._tops = self._folder, self._folder / working_folder
         self._classify_parent = cache(self._classify_folder)
@@ -136,13 +157,19 @@ class Classifier:
         name = os.fsdecode(remove_journal_suffix(os.fsencode(name)))
         if _DATA_SUFFIX.search(name):
             return FileKind.DATA
-        if _RESULT_NAME.search(name) and not _SETTINGS_NAME.search(f"{parent}/{name}"):
+        is_result = _has_result_name(f"{parent}/{name}")
+        if _STRUCTURED_SUFFIX.search(name):
+            if is_result and (self._folder / parent in self._tops or self._is_for_results(parent)):
+                return FileKind.DATA
+            return FileKind.TEXT if self._is_for_results(parent) else FileKind.SETTINGS
+        if is_result:
             return FileKind.DATA
-        if _TEXT_SUFFIX.search(name):
-            return FileKind.TEXT
-        if _SUBFOLDER_TEXT_SUFFIX.search(name) and not self._is_top(parent):
-            return FileKind.TEXT
-        return FileKind.UNKNOWN
+        return FileKind.TEXT if _TEXT_SUFFIX.search(name) else FileKind.UNKNOWN
+
+    def _is_for_results(self, folder: str) -> bool:
+        above = self._result_folders.intersection(map(str, (Path(folder), *Path(folder).parents)))
+        is_open = any(not self._has_users_settings(each) for each in above)
+        return is_open and not self._is_top(folder)
 
     def _has_project_marker(self, name: str) -> bool:
         real = Path(os.path.realpath(self._folder / name))
@@ -160,7 +187,9 @@ class Classifier:
         marks = (self._folder / above / mark for above in folders for mark in _TOOL_FOLDER_MARKERS)
         if any(map(os.path.exists, marks)):
             return FileKind.CODE
-        return max((_classify_name(above.name) for above in folders), default=FileKind.DATA)
+        is_read_whole = any(above.name.lower() in _FOLDERS_READ_WHOLE for above in folders)
+        least = FileKind.SETTINGS if is_read_whole else FileKind.DATA
+        return max([least, *(_classify_name(above.name) for above in folders)])
 
     @cached_property
     def _command_paths(self) -> set[str]:
@@ -178,7 +207,32 @@ def has_source_suffix(name: str) -> bool:
 
 def has_report_suffix(name: str) -> bool:
     """Whether a name has a format of text in which programs often write their results."""
-    return bool(_SUBFOLDER_TEXT_SUFFIX.search(name)) or name.endswith((".html", ".eps", ".ps"))
+    return bool(_STRUCTURED_SUFFIX.search(name)) or name.endswith((".html", ".eps", ".ps"))
+
+
+def _has_result_name(path: str) -> bool:
+    return bool(_RESULT_NAME.search(os.path.basename(path))) and not _SETTINGS_NAME.search(path)
+
+
+def looks_like_result(name: str) -> bool:
+    """Whether a file's name is that of data, of plain text or of a checkpoint."""
+    suffixes = (_DATA_SUFFIX, _TEXT_SUFFIX, _CHECKPOINT_SUFFIX)
+    return _has_result_name(name) or any(suffix.search(name) for suffix in suffixes)
+
+
+def matters_when_empty(name: str, kind: FileKind) -> bool:
+    """Whether tools may act on a file's mere presence, as Python does on `__init__.py`."""
+    return kind in (FileKind.CODE, FileKind.SETTINGS) or bool(_LOADED_SUFFIX.search(name))
+
+
+def list_settings(project: str, folder: str) -> Iterator[str]:
+    """The visible files of structured text below a project's folder, unless named as results."""
+    for parent, folders, names in os.walk(os.path.join(project, folder)):
+        folders[:] = [name for name in folders if not name.startswith(".")]
+        for name in filter(_STRUCTURED_SUFFIX.search, names):
+            path = os.path.relpath(os.path.join(parent, name), project)
+            if not _has_result_name(path):
+                yield path
 
 
 def is_text(path: Path) -> bool:
@@ -206,7 +260,8 @@ def _classify_name(name: str) -> FileKind:
     if not name.isprintable():
         return FileKind.CODE
     is_hidden = name.startswith(".") and os.fsencode(name) not in HIDDEN_STORE_FILES
-    return FileKind.OPAQUE if is_hidden or _OPAQUE_SUFFIX.search(name) else FileKind.DATA
+    is_binary = _OPAQUE_SUFFIX.search(name) or _CHECKPOINT_SUFFIX.search(name)
+    return FileKind.OPAQUE if is_hidden or is_binary else FileKind.DATA
 
 
 def _classify_content(name: str, content: bytes | Path) -> FileKind:
@@ -217,6 +272,8 @@ def _classify_content(name: str, content: bytes | Path) -> FileKind:
         # pytest runs the examples in such files as doctests.
         if name.startswith("test") and name.endswith(".txt") and _contains(file, b">>>"):
             return FileKind.CODE
+        if _HDF5_SUFFIX.search(name) and _contains(file, b"model_config"):  # Keras runs its layers
+            return FileKind.OPAQUE
         # zarr's metadata can name pickle as a codec, and JSON can spell that with escapes.
         is_zarr_metadata = name in (".zarray", ".zmetadata")
         if is_zarr_metadata and (_contains(file, b"pickle") or _contains(file, b"\\u00")):

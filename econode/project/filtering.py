@@ -9,19 +9,25 @@ from econode.project.file_sets import HIDDEN_STORE_FILES
 RESULTS_FOLDER = "econode-results"
 CACHE_FOLDERS = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
 """Cache folders, which are neither uploaded to a seller nor downloaded from it."""
-_SECRET = re.compile(
-    r"\.(pem|key|p12|pfx|p8|ppk|jks|keystore|kdbx|gpg|env|token|tfstate|tfvars|ovpn)$"
-    r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|tfvars\.json|kubeconfig)$"
+_KEY_FILE = re.compile(
+    r"\.(p12|pfx|p8|ppk|jks|keystore|kdbx|env|tfstate|ovpn)$"
+    r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|kubeconfig)$"
     r"|^(_?netrc|htpasswd|pgpass(\.conf)?|rclone\.conf|s3cfg|logins\.json|key[34]\.db)$"
     r"|access[-_]?keys?\.csv$|^rootkey\.csv$|\.env\.(local|dev|prod|production|staging)$"
-    r"|^id_(rsa|dsa|ecdsa|ed25519)|^(kaggle\.json|kubeconfig|wallet\.dat)$"
-    r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
-    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$"
+    r"|^id_(rsa|dsa|ecdsa|ed25519)(?!.*\.pub$)|^(kaggle\.json|kubeconfig|wallet\.dat)$"
     r"|^\.env(rc)?$|^\.env[-_.](?!example|sample|template|dist)|^\.(\w+_|r)history$"
-    r"|^\.(ssh|gnupg|aws|azure|gcloud|kube|docker|kaggle|netrc|pgpass|pypirc|npmrc|s3cfg|boto)$"
+    r"|^\.(ssh|gnupg|aws|azure|gcloud|kube|docker|kaggle|netrc|pgpass|pypirc|s3cfg|boto)$"
     r"|^\.(htpasswd|renviron|my\.cnf|vault[-_](token|pass)|cdsapirc|authinfo|databrickscfg)$",
     re.IGNORECASE,
 )
+"""Names of files that exist to hold secrets."""
+_DOUBTFUL_FILE = re.compile(
+    r"\.(pem|key|gpg|token|tfvars|tfvars\.json)$|^id_(rsa|dsa|ecdsa|ed25519)|^\.npmrc$"
+    r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
+    r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$",
+    re.IGNORECASE,
+)
+"""Names that ordinary files have too, such as a certificate or `reset_password.html`."""
 _BACKUP_ENDING = re.compile(
     r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
     re.IGNORECASE,
@@ -64,17 +70,22 @@ def judge_name(name: bytes) -> Omission | None:
         return Omission.ENVIRONMENT
     if _EDITOR_FILE.fullmatch(name):
         return Omission.EDITOR
-    if _is_secret_name(os.fsdecode(name)):
+    if is_key_file(name) or _has_name(_DOUBTFUL_FILE, name):
         return Omission.SECRET
     if name.startswith(b".") and name not in HIDDEN_STORE_FILES:
         return Omission.HIDDEN
     return None
 
 
-def _is_secret_name(name: str) -> bool:
-    """Whether a name is usual for a secret, or for a backup or copy of one."""
-    name = _COPY_MARK.sub("", name)
-    while not _SECRET.search(name):
+def is_key_file(name: bytes) -> bool:
+    """Whether a name, such as `.env`, is more than a weak sign of a secret."""
+    return _has_name(_KEY_FILE, name)
+
+
+def _has_name(pattern: re.Pattern[str], spelled: bytes) -> bool:
+    """Whether a name fits a pattern, or is that of a backup or copy of such a file."""
+    name = _COPY_MARK.sub("", os.fsdecode(spelled))
+    while not pattern.search(name):
         name, endings = _BACKUP_ENDING.subn("", name)
         if not endings:
             return False

@@ -85,10 +85,12 @@ def judge(change: Change, rights: Rights) -> Hold | None:
         return Hold.LINKED
     if change.kind is FileKind.OPAQUE:
         return Hold.OPAQUE
-    if rights.is_output or change.origin is Origin.RUN:
+    if rights.is_output:
         return None
+    if change.origin is Origin.RUN:  # to accept one version of a setting is not to accept the next
+        return Hold.UNKNOWN if change.kind is FileKind.SETTINGS and not change.is_deletion else None
     if change.origin is Origin.ABSENT:
-        return Hold.UNKNOWN if change.kind is FileKind.UNKNOWN else None
+        return Hold.UNKNOWN if change.kind >= FileKind.SETTINGS else None
     if change.kind is FileKind.DATA and rights.may_replace_data and not change.is_deletion:
         return None
     return Hold.USER_FILE

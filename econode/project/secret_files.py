@@ -1,5 +1,7 @@
 """Recognises secrets in the content of a file: private keys, tokens and passwords.
 
+A key has a known format. A weak match only stands where a secret would, such as after `password =`.
+
 Each search begins with a literal, which `re` finds quickly, and examines one word or a bounded
 number of bytes. The time is therefore linear. See docs/adr/0097-recognising-secrets.md.
 """
@@ -67,11 +69,12 @@ _KEY_MARKS = (
     b"PRIVATE KEY ----",
     b"PuTTY-User-Key-File-",
     b"BEGIN OpenVPN Static key",
-    # The first mark in base64, at each of the three alignments.
-    b"UFJJVkFURSBLRVktLS0t",
-    b"UklWQVRFIEtFWS0tLS0t",
-    b"SVZBVEUgS0VZLS0t",
 )
+_KEY_BODY = re.compile(rb"(?=[A-Za-z+/]{0,31}\d)[A-Za-z0-9+/]{32}")
+_KEY_HEADER_BYTES = 400
+"""A key's body begins this soon after its mark. Programs that read keys have only the mark."""
+_ENCODED_KEY_MARKS = (b"UFJJVkFURSBLRVktLS0t", b"UklWQVRFIEtFWS0tLS0t", b"SVZBVEUgS0VZLS0t")
+"""The first mark in base64, at each of the three alignments."""
 
 # The patterns from here to `_PUBLIC_NAME` apply to text in lower case.
 _PASSWORD_CONTEXTS = (
@@ -125,6 +128,15 @@ _PLACEHOLDER = re.compile(
     re.IGNORECASE,
 )
 """A stand-in for a secret, such as `changeme`, `<password>` or `${TOKEN}`."""
+_NO_PASSWORD = re.compile(
+    rb"[~^<>=v ]*\d{1,4}(?:\.[\dx*]{1,4}){1,3}(?:[ ,|+-].*)?|latest|(?:workspace|npm|file):.*"
+    rb"|(?:~|\.\.?)?/[a-z_./-]*(?::\w+)?"
+    rb"|`.*|\$\(.*|\$[a-z_]+[/:].*"
+    rb"|(?:hunter2|guest|admin|root|user|demo|postgres|mysql|foo(?:bar)?|qwerty|letmein|s3cr3t"
+    rb"|open ?sesame|p[a@]ssw[o0]rd|pass|secret|test|abc|)(?:1|123|1234|12345|123456|12345678)?",
+    re.IGNORECASE,
+)
+"""A version, a path, a shell's variable or command, or a password that examples often use."""
 _SAMPLE = re.compile(rb"example|xxxxx", re.IGNORECASE)
 _EXPRESSION = re.compile(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A-Za-z_]+\.){2}")
 """Code instead of a literal, such as `getpass()` or `config.value`."""
@@ -150,23 +162,43 @@ def to_utf8(content: bytes) -> bytes:
     return content.decode(encoding, "replace").encode()
 
 
-def holds_secret(text: bytes) -> bool:
-    """Whether a file's content, as `to_utf8` returns it, appears to hold a secret."""
-    if b"\\" in text:  # Notebooks keep their code in JSON strings.
-        text = text.replace(b"\\n", b"\n").replace(b'\\"', b'"')
-    lower = text.lower()
+def holds_key(text: bytes) -> bool:
+    """Whether content, as `to_utf8` returns it, holds a private key or a provider's token."""
+    text = _unescape(text)
+    ends = (x.end() for mark in _KEY_MARKS if mark in text for x in re.finditer(mark, text))
     return (
-        any(mark in text for mark in _KEY_MARKS)
+        any(_KEY_BODY.search(text, end, end + _KEY_HEADER_BYTES) for end in ends)
+        or any(mark in text for mark in _ENCODED_KEY_MARKS)
         or _has_provider_token(text)
-        or any(not _PLACEHOLDER.search(match[1]) for match in _find(_PASSWORD_CONTEXTS, lower))
-        or any(
-            _looks_random(text[match.start(1) : match.end(1)])
-            for match in _find(_TOKEN_CONTEXTS, lower)
-        )
-        or any(_sets_password(text, match) for match in _find(_PASSWORD_SETTINGS, lower))
-        or _sets_token(text, lower)
-        or _has_secret_column(lower)
     )
+
+
+def list_weak_matches(text: bytes) -> Iterator[bytes]:
+    """The parts of content, as `to_utf8` returns it, that may be secrets without a known format."""
+    text = _unescape(text)
+    lower = text.lower()
+    for mark in _KEY_MARKS:
+        yield from (rest[:_KEY_HEADER_BYTES] for rest in text.split(mark)[1:])
+    for match in _find(_PASSWORD_CONTEXTS, lower):
+        if not _is_stand_in(match[1]):
+            yield text[match.start(1) : match.end(1)]
+    values = (text[match.start(1) : match.end(1)] for match in _find(_TOKEN_CONTEXTS, lower))
+    yield from filter(_looks_random, values)
+    for match in _find(_PASSWORD_SETTINGS, lower):
+        if _sets_password(text, match):
+            yield text[match.start("value") : match.end()]
+    yield from _list_set_tokens(text, lower)
+    if _has_secret_column(lower):
+        yield text  # each row may have another
+
+
+def _unescape(text: bytes) -> bytes:
+    """Notebooks keep their code in JSON strings."""
+    return text.replace(b"\\n", b"\n").replace(b'\\"', b'"') if b"\\" in text else text
+
+
+def _is_stand_in(value: bytes) -> bool:
+    return bool(_PLACEHOLDER.search(value) or _NO_PASSWORD.fullmatch(value))
 
 
 def _find(patterns: tuple[re.Pattern[bytes], ...], text: bytes) -> Iterator[re.Match[bytes]]:
@@ -220,9 +252,11 @@ def _read_line_before(setting: re.Match[bytes]) -> bytes:
 def _sets_password(text: bytes, setting: re.Match[bytes]) -> bool:
     """Whether a setting's value is a literal password, and not code, prose or a placeholder."""
     value = text[setting.start("value") : setting.end()]
-    if _PLACEHOLDER.search(value):
+    if _is_stand_in(value):
         return False
     before = _read_line_before(setting).rstrip(_NAME_BYTES)
+    if before.endswith((b"$", b"${")) and setting["operator"] == b":":  # as in $PWD:/src
+        return False
     is_field = setting["operator"].startswith((b'"', b"'"))
     has_digit = bool(re.search(rb"\d", value)) and b"\\u" not in value
     if setting["quote"]:
@@ -239,10 +273,10 @@ def _sets_password(text: bytes, setting: re.Match[bytes]) -> bool:
     return is_whole_line or (has_digit and not value.isdigit())
 
 
-def _sets_token(text: bytes, lower: bytes) -> bool:
-    """Whether a name such as `api_key` or `token` is set to a random value."""
+def _list_set_tokens(text: bytes, lower: bytes) -> list[bytes]:
+    """The random values to which names such as `api_key` or `token` are set."""
     counts: Counter[bytes] = Counter()
-    suspects = set()
+    suspects = []
     for setting in _find(_TOKEN_SETTINGS, lower):
         line = _read_line_before(setting)
         name = line[len(line.rstrip(_NAME_BYTES)) :]
@@ -252,8 +286,8 @@ def _sets_token(text: bytes, lower: bytes) -> bool:
         if not _SECRET_NAME.search(name):
             counts[name] += 1
         if is_random and not _PUBLIC_NAME.search(name) and not line.endswith((b'"key', b"<key")):
-            suspects.add(name)
-    return any(counts[name] < _COLUMN_REPEATS for name in suspects)
+            suspects.append((name, text[setting.start("value") : setting.end()]))
+    return [value for name, value in suspects if counts[name] < _COLUMN_REPEATS]
 
 
 def _has_secret_column(lower: bytes) -> bool:
@@ -266,4 +300,4 @@ def _has_secret_column(lower: bytes) -> bool:
     columns = [i for i, name in enumerate(headings) if _SECRET_NAME.search(name.strip().encode())]
     cells = (row[i].strip() for row in rows if len(row) == len(headings) > 1 for i in columns)
     words = (cell for cell in cells if re.fullmatch(r"(?!-?\d+\.\d)\S{6,200}", cell))
-    return any(not _PLACEHOLDER.search(cell.encode()) for cell in words)
+    return any(not _is_stand_in(cell.encode()) for cell in words)

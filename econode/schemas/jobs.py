@@ -90,6 +90,9 @@ class JobShown(Answer, frozen=True):
     `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
     that has ended is `unfetched` until its files are at home. `queued_ms` is the time from
     `created_ms` until a single or detached `exec` began to run.
+
+    `token_id` names the access token that began the job, and is null for the owner. A `foreign` job
+    was begun by somebody other than the one who asks.
     """
 
     id: str
@@ -116,6 +119,8 @@ class JobShown(Answer, frozen=True):
     unfetched: bool = False
     detached: bool = False
     queued_ms: int = 0
+    token_id: int | None = None
+    foreign: bool = False
 
     @property
     def cost(self) -> float:

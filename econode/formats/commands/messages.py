@@ -242,10 +242,14 @@ class Fetched(msgspec.Struct, frozen=True, tag="fetched"):
 
 
 class Forget(msgspec.Struct, frozen=True, tag="forget"):
-    """Asks the seller to delete all that it keeps of the project at `path`, or only its cache."""
+    """Asks the seller to delete all that it keeps of the project at `path`, or only its caches.
+
+    `cache` chooses one of them, as in an Order.
+    """
 
     path: bytes
     is_cache_only: bool = False
+    cache: int | None = None
 
 
 class Done(msgspec.Struct, frozen=True, tag="done"):

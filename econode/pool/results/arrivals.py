@@ -12,16 +12,18 @@ import filecmp
 import os
 import shutil
 from contextlib import suppress
+from functools import cache, partial
 from pathlib import Path
 
 from econode.errors import FunctionFailed
+from econode.folders.repository import TrackedPaths
 from econode.formats.file_list import InvalidFileList, check_name
 from econode.pool.calls import Call, Outcome
 from econode.pool.capture.offer_listing import read_entry
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.progress import Warner
 from econode.pool.results.notes import Notes
-from econode.project.file_kinds import Classifier, FileKind, has_source_suffix
+from econode.project.file_kinds import Classifier, FileKind, has_source_suffix, list_settings
 from econode.project.file_sets import FileSets, remove_journal_suffix
 from econode.project.filtering import is_version_control, judge_name
 from econode.project.open_files import find_open_for_writing
@@ -65,6 +67,13 @@ def has_content(path: Path, content: Content) -> bool:
     return path.stat().st_size == len(content) and path.read_bytes() == content
 
 
+def _has_tracked_settings(project: str, folder: str) -> bool:
+    """Calls leave no record of their deliveries, so git tells which files are the user's."""
+    tracked = TrackedPaths()
+    paths = list_settings(project, folder)
+    return any(os.fsencode(os.path.join(project, path)) in tracked for path in paths)
+
+
 class FileSaver:
     """Saves the files that calls wrote, in the program's folder or else below `results`.
 
@@ -88,6 +97,7 @@ class FileSaver:
         self._allows_writes = allows_writes
         self._returned: set[Path] = set()
         self._backups = ReplacedFiles()
+        self._has_users_settings = cache(_has_tracked_settings)
 
     def find_refusal(self, call: Call, outcome: Outcome, notes: Notes, is_trusted: bool) -> str:
         """Return why one of a call's changes cannot be applied to the folder; empty if all can."""
@@ -235,10 +245,13 @@ class FileSaver:
                 return "a partner may not replace without having seen it (see `files`)"
         elif name in call.reads.sent:
             return _CHANGED_LOCALLY_REASON
-        kind = Classifier(call.context.folder).classify(
-            name.removesuffix("/"), None if is_folder else content
-        )
+        kind = self._classify(call, name, None if is_folder else content)
         return self._apply_policy(Change(kind, Origin.ABSENT), path, is_trusted)
+
+    def _classify(self, call: Call, name: str, content: bytes | Path | None) -> FileKind:
+        folder = call.context.folder
+        classifier = Classifier(folder, "", partial(self._has_users_settings, folder))
+        return classifier.classify(name.removesuffix("/"), content)
 
     def _apply_policy(self, change: Change, path: Path, is_trusted: bool) -> str:
         """Return why the seller's rights do not cover a change; empty if they do.
@@ -270,9 +283,7 @@ class FileSaver:
             return _CHANGED_LOCALLY_REASON
         if not (is_plain and os.access(path, os.R_OK | os.W_OK)):
             return "is read-only here, or no plain file"
-        kind = Classifier(call.context.folder).classify(
-            name.removesuffix("/"), None if is_folder else path
-        )
+        kind = self._classify(call, name, None if is_folder else path)
         is_source = kind is FileKind.CODE or has_source_suffix(name)
         change = Change(kind, Origin.USER, verb == "delete", is_source)
         if reason := self._apply_policy(change, path, is_trusted):

@@ -117,7 +117,7 @@ class Jobs:
         """Begin or resume a job. Waits until the committee has executed or dropped every request
         for tasks from the job's earlier attempts, so that the job's list of tasks is complete.
         """
-        grant = asker.grant.id if (asker := purse.ASKER.get()) else None
+        grant = _get_asker()
         id_ = hashlib.sha256(ascii((grant, order.key or order.run)).encode()).digest()
         job = self.begin(id_, grant, order)
         await self._store.flush()
@@ -324,6 +324,9 @@ class Jobs:
             for job in reversed(self._jobs.values())
             if state is None or job.describe(now_ms).state == state
         )
+        # Tokens that only read, or that operate the node, are for watching all of it.
+        if (asker := purse.ASKER.get()) is not None and asker.grant.may == "trade":
+            jobs = (job for job in jobs if job.record.grant == asker.grant.id)
         if only_unfetched:
             jobs = (
                 job for job in jobs if job.record.is_detached and job.describe(now_ms).unfetched
@@ -461,9 +464,10 @@ class Jobs:
     async def _describe(self, job: Job) -> JobShown:
         if job.open:
             await self.settling.settle(job)
-        shown = job.describe(read_clock_ms())
+        shown = replace(job.describe(read_clock_ms()), foreign=job.record.grant != _get_asker())
         if shown.kind == "exec" and not may_see_command(job):
-            return replace(shown, name="exec")
+            command = shown.command and replace(shown.command, folder="")
+            return replace(shown, name="exec", reason="", notes=(), command=command)
         return shown
 
     def _find(self, prefix: str) -> Job:
@@ -474,6 +478,11 @@ class Jobs:
         if not matches:
             raise self._load_error or not_found("job", prefix, "`econode job list` shows all jobs")
         return matches[0]
+
+
+def _get_asker() -> int | None:
+    """The id of the request's token; None for the owner."""
+    return asker.grant.id if (asker := purse.ASKER.get()) else None
 
 
 def may_see_command(job: Job | None) -> bool:

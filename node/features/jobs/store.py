@@ -230,6 +230,7 @@ class Job:
             run_state=run_state.value if run_state else None,
             unfetched=run_state is RunState.ENDED and is_detached and state != "cancelled",
             queued_ms=self._compute_queued_ms(state, now_ms),
+            token_id=record.grant,
         )
 
     def _compute_queued_ms(self, state: State, now_ms: int) -> int:

@@ -146,13 +146,14 @@ class CommandPurchases:
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)
         asker = ASKER.get()
+        cache = asker.grant.id + 1 if asker else 0
         if not purchase.id:
             if asker is not None:
-                _check_tokens_request(purchase.data)
+                purchase.data = _confine_request(purchase.data, cache)
             return [await self.forward_request(purchase.seller, job, purchase.data)]
         if asker is not None and purchase.data:  # the owner's next run may load cached code
             head, order = _decode_order(purchase.data)
-            order = replace(order, cache=asker.grant.id + 1)
+            order = replace(order, cache=cache)
             purchase.data = encode_input(head, [messages.encode(order)])
         if purchase.limit_ms == MS_MAX:
             purchase.limit_ms = _NO_LIMIT_MS
@@ -287,14 +288,17 @@ class CommandPurchases:
         )
 
 
-def _check_tokens_request(data: bytes) -> None:
-    """A seller knows only the account, and would delete the results of all its jobs."""
+def _confine_request(data: bytes, cache: int) -> bytes:
+    """Keep a token from deleting what is not its own. A seller knows only the account."""
     try:
         request = messages.decode(data, messages.Request)
     except InvalidBytes as error:
         raise Problem("invalid-request", str(error)) from None
-    if isinstance(request, messages.Forget) and not request.is_cache_only:
+    if not isinstance(request, messages.Forget):
+        return data
+    if not request.is_cache_only:
         raise Problem("not-own-work", "only the node's owner can forget a project", status=403)
+    return messages.encode(replace(request, cache=cache))
 
 
 def _decode_order(data: bytes) -> tuple[Head, Order]:

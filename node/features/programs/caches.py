@@ -80,9 +80,11 @@ class HomeCaches:
             folders.remove(path)
         return size
 
-    async def clear(self, project: bytes) -> None:
-        self._cleared |= {name for name in self._busy if name.startswith(_name_project(project))}
-        await self._remove(name for name in self._sizes if name.startswith(_name_project(project)))
+    async def clear(self, project: bytes, user: int | None = None) -> None:
+        """Empty a project's caches, or only those of one `user`."""
+        prefix = _name_project(project) + ("" if user is None else f"-{user}-")
+        self._cleared |= {name for name in self._busy if name.startswith(prefix)}
+        await self._remove(name for name in self._sizes if name.startswith(prefix))
 
     async def evict(self, unused_s: float) -> None:
         oldest_s = time.time() - unused_s

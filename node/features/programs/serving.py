@@ -132,7 +132,7 @@ class CommandServer:
             return Done()
         async with space.lock:
             if request.is_cache_only:
-                await space.caches.clear(request.path)
+                await space.caches.clear(request.path, request.cache)
                 return Done()
             return Done(await space.forget(request.path))
 

@@ -8,7 +8,7 @@ import string
 import pytest
 
 from econode.pool.capture.offer_rules import OfferRules
-from econode.project.environment_secrets import Secrets, contains_credentials
+from econode.project.environment_secrets import Secrets, contains_credentials, search_secrets
 
 HEX = "0123456789abcdef"
 
@@ -54,6 +54,9 @@ ORDINARY = [
     *("Failed password for root", "postgres://ann:{word}@db", "hf_hub_download_with_retries"),
     *('{"key": "§"}', "public_key = §", "sha256: §", "PWD=/home/ann", "Her secret: nobody knew."),
     *("sk-SK-standard-voice-2024", "sat.2024-01-01T00_b1_v2.tif", "hf_llama3_8b_q4_k_m_v2"),
+    *('"generate-password": "^1.7.1"', '"has-secret": ">=2.0 <3"', '"no-password": "workspace:*"'),
+    *("PWD=`pwd`", 'PWD="$(cd ..; pwd)"', "-v $PWD:/src2", "password = ./private/word"),
+    *('login(password="hunter2")', "amqp://guest:guest@mq", "POSTGRES_PASSWORD: postgres"),
 ]
 RECORDS = {
     "hashes": lambda i: f"{i},{draw(40, HEX, i)}",
@@ -102,6 +105,16 @@ def test_a_private_key_stays_also_in_base64(kind):
     assert stays(block)
     assert stays(base64.b64encode(block.encode()).decode())
     assert not stays(block.replace("PRIVATE", "PUBLIC"))
+
+
+def test_a_keys_mark_without_its_body_is_a_weak_match():
+    mark = "-----BEGIN PRIVATE" + " KEY-----"
+    texts = (f"START = '{mark}'", f"{mark}\n{draw(64)}", json.dumps(f"{mark}\n{draw(64)}"))
+    found = [search_secrets(text.encode(), Secrets({})) for text in texts]
+    assert [(x.has_key, bool(x.weak_digest)) for x in found] == [
+        (False, True),
+        *2 * [(True, False)],
+    ]
 
 
 def test_a_secret_of_the_environment_is_found_in_utf_16():

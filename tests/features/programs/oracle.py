@@ -1,11 +1,12 @@
 """Applies one seeded series of runs and edits to two copies of a project, and compares them.
 
 The `control` copy runs everything at home. The other runs through a `way`, which has a `folder`,
-`is_trusted`, and these methods: `run(script)`, `start(script)`, `finish(job)`, `accept(paths)` and
-`each(script, inputs)`. `run` and `finish` return the output and Econode's lines; the last two only
-the lines. After each step:
+`is_trusted`, and these methods: `run(script)`, `run_as_token(script)`, `start(script)`,
+`finish(job)`, `accept(paths)` and `each(script, inputs)`. The runs and `finish` return the output
+and Econode's lines; the last two only the lines. After each step:
 
-- a run has seen exactly what the control's run saw, also if results were held;
+- a run has seen exactly what the control's run saw, also if results were held, or it has named
+  each file that it lacks;
 - the copies are equal, or Econode has named each difference;
 - each store is one version of itself, and each version of the user's files still exists.
 """
@@ -89,6 +90,7 @@ class Oracle:
         self.copy(self.control)
         self.concurrent_steps = (self.edit_during_run, self.two_jobs, self.open_database, self.each)
         self.steps = (self.edit, self.detach, self.take_advice, self.run_at_home, self.twins)
+        self.steps += (self.agent, self.withheld)
 
     def play(self, count):
         steps = [*[self.run] * 7, *self.steps, *self.concurrent_steps]
@@ -199,6 +201,28 @@ class Oracle:
         both = {b"%b%d\n" % (word, self.number) for word in (b"lower", b"upper")}
         assert both <= read_contents(self.way.folder)
         self.keep_own_versions()
+
+    def agent(self):
+        """A token's held results count in its own next run, and in no run of the owner."""
+        if self.way.is_trusted:  # nothing would be held
+            return
+        self.settle()
+        self.way.run_as_token(self.fill("echo agent@ >> train.py; echo agent@ > agent.pt"))
+        self.run(script="cat train.py")
+        assert is_named("train.py", self.text), "the token's held change is not named"
+        output, _ = self.way.run_as_token("cat train.py agent.pt")
+        assert output.count(f"agent{self.number}") == 2, "the token has lost its results"
+        self.keep_own_versions()
+
+    def withheld(self):
+        self.settle()
+        test = self.way.folder / "test_login.py"
+        test.write_text('log_in(password="Winter24!")')
+        for _ in range(2):
+            output, text = self.way.run(LOOK)
+            assert output == shell(self.control, LOOK), "a password was sent"
+            assert is_named(test.name, text), "unnamed withheld file"
+        test.unlink()
 
     def begin(self, script, name):
         made = self.copy(self.control.with_name(name))

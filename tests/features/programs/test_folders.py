@@ -65,6 +65,9 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
         ("echo 1 > out/new.csv", "yes yes yes"),
         ("echo 1 > out/new.odd", "no yes yes"),
         ("echo 1 > top.json", "no no yes"),
+        ("echo 1 > out/new.yaml", "no yes yes"),  # the user keeps old.json there
+        ("printf '\\211HDF model_config' > out/model.h5", "no no yes"),
+        ("printf '\\211HDF table' > out/data.h5", "yes yes yes"),
         ("echo 2 > out/old.csv", "yes yes yes"),
         ("echo 1 > metrics.json", "yes yes yes"),
         ("echo 1 > metrics_config.json", "no no yes"),
@@ -75,7 +78,7 @@ def test_a_trusted_sellers_changes_equal_those_at_home(tmp_path, seed):
         *((f"echo 2 > out/code.{x}", "no no yes") for x in ("sql", "cuh", "sbatch", "tracked")),
         ("echo 1 > out/last.pt", "no no yes"),
         ("mkdir .state; echo 1 > .state/a.csv", "no no yes"),
-        ("mkdir out/m; touch out/m/MLmodel out/m/a.csv out/m/model.pkl", "no no yes"),
+        ("mkdir out/m; cd out/m; echo 1 | tee MLmodel a.csv model.pkl", "no no yes"),
         ("chmod +x out/code.py", "no no yes"),
         ("rm out/old.csv", "no yes yes"),
         ("echo 1 > out/conftest.py", "no no yes"),

@@ -13,6 +13,7 @@ import termios
 import venv
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from functools import cached_property
 from pathlib import Path
 from subprocess import PIPE
 
@@ -488,6 +489,18 @@ class OnNodes:
     def run(self, script, *options, **more):
         return self.type("exec", "-y", "--cores", "1", *options, "sh", "-c", script, **more)
 
+    def run_as_token(self, script):
+        self.user.variables["ECONODE_TOKEN"] = self.token
+        try:
+            return self.run(script)
+        finally:
+            del self.user.variables["ECONODE_TOKEN"]
+
+    @cached_property
+    def token(self):
+        rights = ("--may", "trade", "--spend", "500/day")
+        return self.user.lab.type("buyer", "token", "new", "oracle", *rights)["secret"]
+
     def start(self, script):
         return self.run(script, "--detach")[0].strip()
 
@@ -505,6 +518,39 @@ def test_each_kind_of_step_ends_as_at_home(user):
     oracle = Oracle(OnNodes(user, False), user.lab.folder / "cache/replaced", 1)
     for step in (oracle.run, *oracle.steps, *oracle.concurrent_steps):
         oracle.perform(step)
+
+
+def test_a_tokens_jobs_caches_and_partners_are_its_own(lab, user):
+    rights = ("--may", "trade", "--spend", "500/day")
+    agent = User(lab, user.folder)
+    agent.variables["ECONODE_TOKEN"] = lab.type("buyer", "token", "new", "own", *rights)["secret"]
+    job = agent.sh("echo agent; echo 1 > agent.csv", "--detach")[0].strip()
+    assert "was not sent" in user.type("exec", "true", code=125)[1]
+
+    said = user.sh("echo owner | tee ~/.cache/mark; : > ~/.lock; echo 1 > ~/.viminfo")[1]
+    assert job not in said
+    assert "outside" not in said
+    assert f"results of job {job}" in agent.sh("true", "--fresh-cache")[1]
+    assert user.sh("cat ~/.cache/mark")[0] == "owner\n"
+
+    last = agent.sh("echo newest")
+    assert (user.type("job", "logs")[0], last[0]) == ("owner\n", "newest\n")
+    listed = json.loads(agent.type("job", "list", "--json")[0])["jobs"]
+    assert (len(listed), len({x["token_id"] for x in listed})) == (3, 1)
+    assert job in user.type("job", "fetch", "--all")[1]
+    assert not (user.folder / "agent.csv").exists()
+    agent.type("job", "fetch", "--all")
+    assert (user.folder / "agent.csv").exists()
+
+
+def test_a_first_run_prints_at_most_eight_lines(user):
+    shell(user.folder, "echo 1 | tee a.csv .env .notes keep.py; ln -s /etc etc")
+    script = """
+    echo 2 | tee a.csv keep.py new.py m.pt b.odd c.yaml /tmp/left ~/result.csv; touch __init__.py
+    """
+    lines = user.sh(script, "--time", "1h")[1].splitlines()
+    assert len(lines) <= 8, "\n".join(lines)
+    assert all(name in lines[-1] for name in ("keep.py", "new.py", "m.pt", "b.odd", "c.yaml"))
 
 
 def test_a_command_finds_its_root_its_included_files_and_the_users_zone(user, tmp_path):

@@ -34,6 +34,14 @@ class WithoutNodes:
     def run(self, script):
         return self.finish(self.start(script))
 
+    def run_as_token(self, script):
+        trip = self.trip
+        answer, trip.screen.answer, trip.token = trip.screen.answer, None, "7"
+        try:
+            return self.run(script)
+        finally:
+            trip.screen.answer, trip.token = answer, ""
+
     def each(self, script, inputs):
         trip, report = self.trip, Report()
         trip.send()
@@ -85,6 +93,16 @@ FAULTS = {
         "damaged database",
     ),
     "a store's metadata stays": ("econode.project.filtering.HIDDEN_STORE_FILES", (), "other start"),
+    "a token's edit runs for the owner": (
+        "econode.folders.held.HeldResults.is_own",
+        lambda *_: True,
+        "other start",
+    ),
+    "a withheld file is named once": (
+        "econode.folders.scanning._UNASKED",
+        (),
+        "unnamed withheld file",
+    ),
     "the advice replaces code": (
         "econode.folders.accepting.Acceptance.accept_paths",
         lambda self, _: Acceptance.accept_all(self),

@@ -2,10 +2,15 @@
 
 import os
 import random
+from types import SimpleNamespace
 
 import pytest
 
+from econode.exec.environment import Environment, EnvironmentPacker
 from econode.exec.including import read_time_zone
+from econode.folders.baseline import note_abandoned, note_unfetched
+from econode.folders.scanning import scan_project
+from econode.folders.scope import Scope
 from node.problem import Problem
 from tests.features.programs.trips import COMMIT, Trip, shell
 
@@ -163,3 +168,108 @@ def test_the_systems_zone_is_found_without_a_variable(tmp_path, monkeypatch):
         monkeypatch.setattr(target, str(tmp_path / name))
         assert read_time_zone(None) == (zone, "JST-9")
     assert read_time_zone("XYZ-3") == ("XYZ-3", "")
+
+
+FIXTURES = f"""
+echo 'log_in(password="Winter24!")' | tee test_login.py notes.rst; echo 1 > reset_password.html
+echo A=1 > .env; echo 'token = "ghp_'8fK2mQ9xLp4Zr7Tn1Wc6Yb3Hd5Js0VgAeUi'"' > real.py; echo 1 > a.csv
+{COMMIT}; cp notes.rst untracked.rst
+"""
+WEAK = ["notes.rst", "reset_password.html", "test_login.py"]
+
+
+def test_a_yes_covers_the_listed_weak_matches_and_no_others(tmp_path):
+    trip = Trip(tmp_path, FIXTURES)
+    trip.screen.answer = "y"
+    assert [trip.list_sent() for _ in range(2)] == 2 * [["a.csv", *WEAK]]
+    assert f"password or key: {', '.join(WEAK)}\n" in trip.screen.read()
+    assert len(trip.screen.questions) == 1
+    trip.screen.answer = None
+    assert trip.list_sent(seller="cy") == ["a.csv"]
+    shell(
+        trip.home,
+        "echo 'log_out()' >> test_login.py; echo 'password = Summer25' >> notes.rst;"
+        " echo Summer25 >> reset_password.html",
+    )
+    assert trip.list_sent() == ["a.csv", "test_login.py"]
+
+
+def test_neither_the_option_nor_an_earlier_answer_sends_a_weak_match(tmp_path):
+    trip = Trip(tmp_path, "echo 1 | tee a.csv .notes")
+    trip.screen.answer = "y"
+    trip.send()
+    shell(trip.home, FIXTURES)
+    trip.screen.answer = None
+    assert trip.list_sent() == [".notes", "a.csv"]
+
+
+def test_withheld_files_are_named_in_every_run_until_the_user_decides(tmp_path):
+    def list_named():
+        trip.screen.read()
+        trip.send()
+        line = "".join(x for x in trip.screen.lines if x.startswith("staying here"))
+        return [name for name in (*WEAK, "real.py", ".env", "untracked.rst") if name in line]
+
+    trip = Trip(tmp_path, FIXTURES)
+    trip.send()
+    assert list_named() == list_named() == [*WEAK, "real.py", ".env"]
+    trip.screen.answer = "n"
+    assert list_named() == ["real.py", ".env"]
+    shell(trip.home, "printf '.env\\n!real.py\\n' > .econodeignore")
+    trip.send()
+    assert list_named() == []
+
+
+def test_an_unfetched_job_is_named_in_every_run_of_its_token(tmp_path):
+    trip = Trip(tmp_path)
+    trip.send()
+    note_unfetched(trip.project.history, "j0")
+    for trip.token, is_named in (("", True), ("", True), ("7", False)):
+        trip.send()
+        assert ("job fetch j0" in trip.screen.read()) == is_named
+    trip.token = ""
+    note_abandoned(trip.project.history, "j0")
+    trip.send()
+    assert "j0" not in trip.screen.read()
+
+
+def test_a_token_has_the_owners_answers_but_not_the_reverse(tmp_path):
+    trip = Trip(tmp_path, "echo 1 > .notes")
+    for trip.token, trip.screen.answer, seller, sent in (
+        ("7", "y", "bob", [".notes"]),
+        ("", None, "bob", []),
+        ("", "y", "cy", [".notes"]),
+        ("8", None, "cy", [".notes"]),
+    ):
+        assert trip.list_sent(seller=seller) == sent
+
+
+def test_the_question_comes_before_any_large_file_is_read(tmp_path, monkeypatch):
+    trip = Trip(tmp_path, "truncate -s 3M data.bin")
+    trip.screen.answer = "n"
+    with monkeypatch.context() as patch:
+        patch.delattr("econode.folders.chunking.cut_file")
+        with pytest.raises(Problem, match="not sent"):
+            trip.send()
+    assert "(1 file, 3.1 MB) goes to bob" in trip.screen.read()
+    root = bytes(trip.home)
+    totals = []
+    scan_project(trip.project, Scope(root, root), lambda total: totals.append(total) or id)
+    assert totals == [3 << 20]
+
+
+def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key(tmp_path):
+    def pack(*files):
+        environment = Environment(b"", b"")
+        packer = EnvironmentPacker(SimpleNamespace(variables={}), screen)
+        packer._add_files(environment, str(tmp_path), list(files))
+        return [os.path.basename(path).decode() for path in environment.locations]
+
+    screen = SimpleNamespace(print_status_once=print)
+    shell(tmp_path, FIXTURES + "touch cacert.pem")
+    assert pack("test_login.py", "cacert.pem", ".env") == ["test_login.py", "cacert.pem"]
+    with pytest.raises(Problem) as caught:
+        pack("real.py")
+    line, path = caught.value.remedy.split()[-3::2]
+    shell(tmp_path, f"echo '{line}' > {path}")
+    assert pack("real.py") == ["real.py"]

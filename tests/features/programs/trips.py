@@ -11,13 +11,13 @@ from pathlib import Path
 
 import pytest
 
-from econode.exec import asking
+from econode.exec.asking import Question
 from econode.exec.failure_hints import FailureHints
 from econode.exec.reporting import Reporter
 from econode.exec.summary import Summary
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import load_baseline
-from econode.folders.consent import Consent
+from econode.folders.consent import Consent, note_sellers
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
 from econode.folders.project import Project
@@ -65,6 +65,7 @@ class Screen:
         self.lines, self.questions, self.answer = [], [], None
         self.summary = Summary()
         self.problems = []
+        self.progress = []
         self.note_problem = self.problems.append
         self.print_status = self.lines.append
 
@@ -77,6 +78,12 @@ class Screen:
 
     def discard_typed(self):
         pass
+
+    def restart_progress(self):
+        pass
+
+    def show_progress(self, text):
+        self.progress.append(text)
 
     def read(self):
         """The text since the last call."""
@@ -103,23 +110,26 @@ class Trip:
         self.numbers, self.asked, self.idle = count(), [], []
         self.screen = Screen()
         self.project = None
+        self.token = ""
 
-    def _pack(self, consent, seller):
-        scope = consent.find_scope([seller])
-        if self.project is None or self.project.folder != os.fsdecode(scope.root):
-            self.project = OPENED.enter_context(closing(Project(os.fsdecode(scope.root))))
-        return pack(self.project, scope, seller, consent.settings.replace_data)
+    def open_project(self, root):
+        if self.project is None or self.project.folder != os.fsdecode(root):
+            self.project = OPENED.enter_context(closing(Project(os.fsdecode(root))))
+        self.project.history.token = self.token
+        return self.project
 
     def send(self, seller="bob", within="", **options):
         """Begin a job. Returns the bytes that the seller lacked."""
         typed = [(ExtraKind(kind), path) for kind, path in options.items()]
         consent = Consent(bytes(self.home / within), typed)
-        shipment = self._pack(consent, seller)
-        if asking.confirm(self.screen, consent, shipment, {seller: seller}, not self.screen.answer):
-            shipment = self._pack(consent, seller)
+        consent.token = self.token
+        shipment = Question(
+            self.screen, consent, {seller: seller}, not self.screen.answer, self.open_project
+        ).settle(
+            lambda x: pack(self.open_project(x.root), x, seller, consent.settings.replace_data)
+        )
         history = self.project.history
-        is_first = history.get("sellers", seller.encode()) is None
-        history.put("sellers", {seller.encode(): b""})
+        is_first = note_sellers(history, [seller])
         self.notices = FailureHints(shipment, consent, ["sh"])
         self.screen.lines += self.notices.list_lapsed()
         self.screen.lines += self.notices.list_before_run(consent.read_answers([seller]), is_first)

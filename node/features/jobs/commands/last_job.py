@@ -10,7 +10,7 @@ from node.problem import Problem
 
 
 def find_last_job(home: Path | None) -> str:
-    """The id of the newest job of the project around the current folder. Raises Problem.
+    """The id of the own newest job of the project around the current folder. Raises Problem.
 
     The user's own record says which jobs are the project's, since any token can name a folder.
     """
@@ -21,11 +21,11 @@ def find_last_job(home: Path | None) -> str:
         while short_ids:
             page = client.call(LIST, cursor=cursor)
             for job in page.jobs:
-                if shorten(job.id) in short_ids:
+                if shorten(job.id) in short_ids and not job.foreign:
                     return job.id
             if (cursor := page.next) is None:
                 break
-    detail = f"this node knows no job of a project at {folder}"
+    detail = f"this node knows no job of yours in a project at {folder}"
     raise Problem("not-found", detail, remedy="give a job's id; see `econode job list`")
 
 

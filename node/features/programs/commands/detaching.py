@@ -136,7 +136,7 @@ class Detacher:
         baseline = launch.shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
-            name_topic(launch.options),
+            name_topic(launch.options, launch.consent.token),
             inputs=list(map(self._note_input, self._items)),
             common=list(sweep.division.common) if sweep.division.hides_inputs else None,
             held_sets=dict(baseline.held_sets),

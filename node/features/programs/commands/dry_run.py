@@ -12,6 +12,7 @@ from econode.folders.consent import Consent
 from econode.folders.project import Project
 from econode.folders.scanning import scan_project
 from econode.formats.commands.manifest import Kind
+from econode.project.filtering import Omission
 from node.commands.common import make_printable
 
 
@@ -24,7 +25,9 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     show = PathNames(scope.root, scope.working_folder).show
     entries = scan.entries | scan.included
     lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
-    lines += [f"stays  {show(path)}: {scan.left[path].value}" for path in sorted(scan.left)]
+    for path, omission in sorted(scan.left.items()):
+        is_asked = omission is Omission.SECRET and path in scan.wanted
+        lines.append(f"stays  {show(path)}: {omission.value}{'; your yes sends it' * is_asked}")
     lines += [
         f"asks   {show(path)}: it needs your yes, or --{kind}"
         for kind, path in sorted(consent.proposed - scope.extras)

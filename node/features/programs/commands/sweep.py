@@ -39,7 +39,7 @@ class Sweep:
         self.items = [Item(number, text) for number, text in enumerate(texts, 1)]
         first_argv, _ = inputs.fill_placeholders(launch.options.argv, texts[0], 1)
         self.program = first_argv[0]
-        self.resume_log = ResumeLog(os.getcwdb(), name_topic(launch.options))
+        self.resume_log = ResumeLog(os.getcwdb(), name_topic(launch.options, launch.consent.token))
         if launch.options.resumes:
             self._require_fetched()
         else:
