@@ -380,7 +380,10 @@ class JobShown(TypedDict):
 
     `run_state` is the finer state of an `exec`, as last heard from its seller. A `detached` one
     that has ended is `unfetched` until its files are at home. `queued_ms` is the time from
-    `created_ms` until a single or detached `exec` began to run."""
+    `created_ms` until a single or detached `exec` began to run.
+
+    `token_id` names the access token that began the job, and is null for the owner. A `foreign` job
+    was begun by somebody other than the one who asks."""
 
     id: str
     name: str
@@ -408,6 +411,8 @@ class JobShown(TypedDict):
     unfetched: bool
     detached: bool
     queued_ms: int
+    token_id: int | None
+    foreign: bool
 
 
 class JobPage(TypedDict):

@@ -220,7 +220,7 @@ class Oracle:
         test.write_text('log_in(password="Winter24!")')
         for _ in range(2):
             output, text = self.way.run(LOOK)
-            assert output == shell(self.control, LOOK), "a password was sent"
+            assert output == shell(self.control, LOOK), f"other start: {text}"
             assert is_named(test.name, text), "unnamed withheld file"
         test.unlink()
 

@@ -172,7 +172,8 @@ def test_the_systems_zone_is_found_without_a_variable(tmp_path, monkeypatch):
 
 FIXTURES = f"""
 echo 'log_in(password="Winter24!")' | tee test_login.py notes.rst; echo 1 > reset_password.html
-echo A=1 > .env; echo 'token = "ghp_'8fK2mQ9xLp4Zr7Tn1Wc6Yb3Hd5Js0VgAeUi'"' > real.py; echo 1 > a.csv
+echo A=1 > .env; echo 'token = "ghp_'8fK2mQ9xLp4Zr7Tn1Wc6Yb3Hd5Js0VgAeUi'"' > real.py
+echo 1 > a.csv
 {COMMIT}; cp notes.rst untracked.rst
 """
 WEAK = ["notes.rst", "reset_password.html", "test_login.py"]
