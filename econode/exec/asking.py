@@ -89,7 +89,7 @@ class Question:
         if not self._may_ask:
             raise _make_refusal()
         surveyor.search_tracked(partial(make_reading_meter, self._display))
-        extras = proposed | (set(survey.wanted.values()) - answers.keys())
+        extras = proposed | ({*survey.wanted.values(), *survey.matches} - answers.keys())
         names = PathNames(scope.root, scope.working_folder)
         for line in _describe_extras(extras, survey, names, consent.settings_file.name):
             self._display.print_status(f"  with {line}")
@@ -149,5 +149,5 @@ def _describe_extras(
         for extra in chosen:
             link = names.show(paths[extra])
             yield f"{os.fsdecode(extra.path)} ({measure([extra])}), to which {link} links"
-    if matches := [paths[extra] for extra in extras if extra.kind is ExtraKind.MATCH]:
+    if matches := [path for extra, path in survey.matches.items() if extra in extras]:
         yield f"these tracked files, which may hold a password or key: {names.list_each(matches)}"

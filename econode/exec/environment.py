@@ -20,7 +20,9 @@ from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.formats.commands.messages import Done
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
-from econode.project.filtering import is_key_file
+from econode.project.environment_secrets import Finding
+from econode.project.file_kinds import has_source_suffix
+from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.target import Target
 
@@ -34,6 +36,7 @@ _PATH_FILE = (
 )
 """Puts the carried files first among the packages, since they are those on the buyer's disk."""
 _NOTICE_SECONDS = 2.0
+_SETTINGS_SUFFIXES = (b".json", b".yaml", b".yml", b".toml", b".ini", b".cfg", b".conf")
 _MODULE_SUFFIXES = (b".py", b".pyc", b".so")
 
 
@@ -116,7 +119,7 @@ class EnvironmentPacker:
                 status = os.stat(location)
                 path = _FOLDER + b"/" + file
                 entry, finding = project.read_file(path, location, status, lambda _: None)
-                if _must_stay(project.prefix + file, finding.has_key):
+                if _must_stay(project.prefix + file, finding):
                     self._say(f"left out of the environment: {os.fsdecode(file)} (a secret)")
                     continue
                 environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
@@ -134,12 +137,17 @@ class EnvironmentPacker:
             notice.cancel()
 
 
-def _must_stay(location: bytes, has_key: bool) -> bool:
+def _must_stay(location: bytes, finding: Finding) -> bool:
     """Whether an installed file is withheld. Raises Problem if that would break its package."""
     folder, name = os.path.split(location)
     is_module = name.endswith(_MODULE_SUFFIXES)
-    is_list_of_hashes = name == b"RECORD"  # one of them may begin like a token
-    if is_list_of_hashes or not (has_key or (is_key_file(name) and not is_module)):
+    if name == b"RECORD":  # it has only hashes, and one of them may begin like a token
+        return False
+    is_code = is_module or has_source_suffix(os.fsdecode(name))
+    is_certificate = name.endswith(b".pem") and not finding.weak_digest
+    has_secret_name = judge_name(name) is Omission.SECRET and not (is_code or is_certificate)
+    sets_password = bool(finding.weak_digest) and name.endswith(_SETTINGS_SUFFIXES)
+    if not (finding.has_key or has_secret_name or sets_password):
         return False
     with explain():
         is_forced = load_ignore_rules(folder).judge(location, False) is Verdict.FORCED

@@ -2,6 +2,7 @@
 
 import os
 import time
+from collections.abc import Iterator
 from contextlib import closing
 
 from econode.client.address import TOKEN_VARIABLE, read_token_variable
@@ -10,7 +11,7 @@ from econode.exec.launch import Launch
 from econode.exec.link import Seller
 from econode.exec.probing import PROBES_TOPIC
 from econode.exec.transfer import SENT_TOPIC
-from econode.folders.baseline import UNFETCHED_TOPIC
+from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
 from econode.folders.consent import SELLERS_TOPIC
 from econode.folders.history import History
 from econode.formats.commands.messages import Done, Forget, Probe
@@ -46,27 +47,30 @@ def forget_project(launch: Launch) -> int:
             failure = problem.detail
             launch.display.print_status(f"not deleted at {failure}")
     if launch.options.on is None and not failure:
-        for root in roots:
-            with closing(History(root)) as history:
-                history.forget(UNFETCHED_TOPIC)
+        for history in _open_each(roots):
+            history.forget(UNFETCHED_TOPIC)
     launch.report(failure, done=int(not failure), failed=int(bool(failure)), closed=True)
     return OWN_FAILURE_EXIT_CODE if failure else 0
+
+
+def _open_each(roots: list[str]) -> Iterator[History]:
+    for root in roots:
+        with closing(History(root)) as history:
+            yield history
 
 
 def _list_all_sellers(roots: list[str]) -> set[str]:
     """The sellers that have had the project, from the owner or from a token."""
     sellers = set[str]()
-    for root in roots:
-        with closing(History(root)) as history:
-            for topic in history.list_everybodys(SELLERS_TOPIC):
-                sellers.update(map(bytes.decode, history.read(topic)))
+    for history in _open_each(roots):
+        for topic in history.list_everybodys(SELLERS_TOPIC):
+            sellers.update(map(bytes.decode, history.read(topic)))
     return sellers
 
 
 def _check_all_fetched(roots: list[str]) -> None:
-    for root in roots:
-        with closing(History(root)) as history:
-            jobs = sorted(map(bytes.decode, history.read(UNFETCHED_TOPIC)))
+    for history in _open_each(roots):
+        jobs = list_unfetched(history, of_all_tokens=True)
         if jobs:
             detail = f"any results of these jobs would be lost: {', '.join(jobs)}"
             remedy = f"fetch each, as by `econode job fetch {jobs[0]}`, or add --yes to drop them"
@@ -74,12 +78,11 @@ def _check_all_fetched(roots: list[str]) -> None:
 
 
 def _forget_answers(roots: list[str], peer: str) -> None:
-    for root in roots:
-        with closing(History(root)) as history:
-            for topic in (f"answers {peer}", f"matches {peer}", f"approved {peer}", PROBES_TOPIC):
-                for name in history.list_everybodys(topic):
-                    history.forget(name)
-            history.forget(SENT_TOPIC, [peer.encode()])
+    for history in _open_each(roots):
+        for topic in (f"answers {peer}", f"matches {peer}", f"approved {peer}", PROBES_TOPIC):
+            for name in history.list_everybodys(topic):
+                history.forget(name)
+        history.forget(SENT_TOPIC, [peer.encode()])
 
 
 def _forget_root(seller: Seller, root: str) -> None:

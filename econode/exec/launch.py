@@ -310,7 +310,7 @@ class Launch:
 
     def _find_token(self, short_id: str) -> str:
         job = self._find_job(short_id)
-        return get_token(job) if job else ""
+        return get_token(job) if job else "unknown"  # it may have been a token's
 
     def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
         """Whether the user has agreed earlier that this seller gets all of the shipment."""

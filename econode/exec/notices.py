@@ -79,10 +79,9 @@ class Notices:
         line = f"staying here: {'; '.join(parts)}"
         if Omission.SECRET in left.values():
             line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
-        if not self._scan.missed.isdisjoint(left):
-            line += f". A line NAME in {IGNORE_FILE} keeps a file here, and ends this notice"
-        if matches:
-            line += ". Without --yes, a terminal asks once about the tracked ones"
+            line += (
+                "" if self._scan.missed.isdisjoint(left) else ", and NAME alone keeps it quietly"
+            )
         if options:
             line += f". To send more: {' '.join(options)}"
         if parts:
@@ -123,10 +122,16 @@ class Notices:
 
     def _describe_missing(self, missing: list[Held]) -> Iterator[str]:
         for job in sorted({get_job(held.runs[-1]) for held in missing}):
-            paths = list_paths([held for held in missing if get_job(held.runs[-1]) == job])
+            records = [held for held in missing if get_job(held.runs[-1]) == job]
+            is_foreign = any((held.token or "") != self._history.token for held in records)
+            cause = "another token's job left them held" if is_foreign else "they are still held"
+            names = self._names.summarize(list_paths(records))
+            folder = self._names.show(f"{RESULTS_FOLDER}/{get_job(records[0].run)}".encode())
+            has_source = any(held.is_own_source for held in records)
             yield (
-                f"missing in this run, since they are still held: {self._names.summarize(paths)}."
-                f" To take them: econode job fetch {job} --accept {self._names.quote(b'')}"
+                f"missing in this run, since {cause}: {names}. To drop them, delete {folder}."
+                f" To take them: econode job fetch {job} --accept"
+                f" {'PATH' if has_source else self._names.quote(b'')}"
             )
 
     def _to_path(self, word: bytes) -> bytes:

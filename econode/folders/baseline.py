@@ -108,11 +108,14 @@ def note_unfetched(history: History, job: str) -> None:
     history.put(UNFETCHED_TOPIC, {job.encode(): history.token.encode()})
 
 
-def list_unfetched(history: History) -> list[str]:
+def list_unfetched(history: History, of_all_tokens: bool = False) -> list[str]:
     """The acting token's jobs whose results this folder lacks, and could still get."""
-    jobs = history.read(UNFETCHED_TOPIC).items()
-    tokens = {job: b"" if token == _NAMED_BY_0_5 else token for job, token in jobs}
-    return sorted(job.decode() for job, token in tokens.items() if token == history.token.encode())
+    own = {history.token.encode()} if history.token else {b"", _NAMED_BY_0_5}
+    return sorted(
+        job.decode()
+        for job, token in history.read(UNFETCHED_TOPIC).items()
+        if token in own or (of_all_tokens and token != _ABANDONED)
+    )
 
 
 def note_abandoned(history: History, job: str) -> None:

@@ -21,8 +21,8 @@ from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
 from econode.folders.staging import Download, stage
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.project.file_kinds import Classifier, FileKind, looks_like_result
-from econode.project.file_sets import remove_journal_suffix
+from econode.project.file_kinds import Classifier, FileKind
+from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
 from econode.project.filtering import RESULTS_FOLDER, is_version_control
 from econode.project.policy import Hold, Origin
 from econode.project.writing import PARTIAL_PREFIX
@@ -223,7 +223,8 @@ class Delivery:
         judge.decide(incoming)
         self._retire(older, incoming)
         self._hold([change for change in incoming.values() if change.hold], carried, placed)
-        self._place([change for change in incoming.values() if not change.hold])
+        bare = _list_bare_folders(incoming)
+        self._place([x for path, x in incoming.items() if not (x.hold or path in bare)])
         still_held = {held.entry.path for held in self.report.held}
         self._discard([held for path, held in carried.items() if path not in still_held])
 
@@ -403,12 +404,22 @@ class Delivery:
         self._results.save(self.report.held)
 
 
+def _list_bare_folders(incoming: Mapping[bytes, Incoming]) -> set[bytes]:
+    """The new folders that contain only held settings. Without those they can break a tool, as
+    `profiles/default` does Snakemake. Accepting a file makes its folders."""
+    settings = {path for path, x in incoming.items() if x.hold and x.kind is FileKind.SETTINGS}
+    above = {parent for path in settings for parent in list_parents(path)}
+    above.difference_update(*map(list_parents, incoming.keys() - settings - above))
+    return {path for path in above & incoming.keys() if not incoming[path].local_fingerprint}
+
+
 def _may_be_result(entry: Entry) -> bool:
     """Whether a file from outside the project is more than a tool's litter, such as `.viminfo`."""
     if entry.kind is not Kind.FILE or not entry.content:
         return False
-    name = os.fsdecode(os.path.basename(entry.path))
-    return not entry.path.startswith(b"HOME/.") or looks_like_result(name)
+    name = os.path.basename(entry.path)
+    is_state = name.startswith(b".") and name not in HIDDEN_STORE_FILES
+    return not (entry.path.startswith(b"HOME/.") and (is_state or name.endswith(b"lock")))
 
 
 def _is_econodes(path: bytes) -> bool:

@@ -375,8 +375,9 @@ def _is_empty(entry: Entry) -> bool:
 
 
 def _must_drop(entry: Entry, kind: FileKind) -> bool:
-    is_empty_file = entry.kind is Kind.FILE and not entry.content
-    return is_empty_file and file_kinds.matters_when_empty(os.fsdecode(entry.path), kind)
+    if entry.kind is Kind.FOLDER:
+        return kind is FileKind.CODE
+    return _is_empty(entry) and file_kinds.matters_when_empty(os.fsdecode(entry.path), kind)
 
 
 def _changes_shape(change: Incoming) -> bool:

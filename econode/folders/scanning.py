@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import chain
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -72,6 +73,8 @@ class Survey:
     files: Counter[Extra | None] = field(default_factory=Counter)
     sizes: Counter[Extra | None] = field(default_factory=Counter)
     wanted: dict[bytes, Extra] = field(default_factory=dict)
+    matches: dict[Extra, bytes] = field(default_factory=dict)
+    """The path for each consent to weak matches of secrets."""
 
 
 class _Folder(NamedTuple):
@@ -165,7 +168,7 @@ class _Scanner:
             self._scan.left[file.path] = Omission.SPECIAL
             return
         entry, finding = self._project.read_file(file.path, file.location, status, on_read)
-        match = _identify_match(file, finding, entry.recipe)
+        match = _identify_match(file, finding)
         if file.is_forced or not (finding.has_key or match) or match in self._scope.extras:
             file.entries[file.path] = entry
             return
@@ -174,10 +177,9 @@ class _Scanner:
             self._scan.wanted[file.path] = match
 
     def _is_needed(self, location: bytes) -> bool:
-        names = [location]
-        with suppress(OSError):  # it is no folder
-            names += os.listdir(location)
-        return any(map(has_source_suffix, map(os.fsdecode, names))) or location in self._tracked
+        below = (name for _, _, names in os.walk(location) for name in names)
+        is_source = any(has_source_suffix(os.fsdecode(x)) for x in chain([location], below))
+        return is_source or location in self._tracked
 
     def _add_folders(self, paths: list[bytes]) -> None:
         self._entries.update((path, Entry(path, Kind.FOLDER)) for path in paths if path)
@@ -426,16 +428,12 @@ class Surveyor(_Scanner):
         on_read = make_meter(sum(sizes))
         for file, size in zip(files, sizes, strict=True):
             with suppress(OSError):  # the scan reports that, if the file goes
-                if match := self._search(file):
-                    self._has_consent(file.path, match)
+                status = os.lstat(file.location)
+                finding = self._project.search_file(file.path, file.location, status)
+                match = _identify_match(file, finding)
+                if match and match not in self._scope.extras:
+                    self.survey.matches[match] = file.path
             on_read(size)
-
-    def _search(self, file: _File) -> Extra | None:
-        place = file.path, file.location, os.lstat(file.location)
-        if not file.has_doubtful_name:
-            return _identify_match(file, self._project.search_file(*place), b"")
-        entry, finding = self._project.read_file(*place, show_nothing(0))
-        return _identify_match(file, finding, entry.recipe)
 
     def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
         return names
@@ -472,11 +470,15 @@ class Surveyor(_Scanner):
         return None
 
 
-def _identify_match(file: _File, finding: Finding, recipe: bytes) -> Extra | None:
-    """The consent that a file needs for weak matches. For a doubtful name, all content matches."""
+def _identify_match(file: _File, finding: Finding) -> Extra | None:
+    """The consent that a file needs for its weak matches. Raises OSError."""
     if finding.has_key or not (finding.weak_digest or file.has_doubtful_name):
         return None
-    digest = hashlib.sha256(recipe).digest() if file.has_doubtful_name else finding.weak_digest
+    digest = finding.weak_digest
+    if file.has_doubtful_name:  # any of its content may be the secret
+        with open(file.location, "rb") as content:
+            head = content.read(SECRET_SEARCH_BYTES)
+        digest = hashlib.sha256(b"%d %b" % (file.status.st_size, head)).digest()
     return Extra(ExtraKind.MATCH, file.location + b"\0" + digest)
 
 

@@ -57,8 +57,9 @@ _SETTINGS_NAME = re.compile("conf|cfg|setting|param|option|schema|args", re.IGNO
 _TEXT_SUFFIX = _compile_suffix_pattern("txt text")
 _STRUCTURED_SUFFIX = _compile_suffix_pattern("json ya?ml toml md xml")
 _RESULT_FOLDERS = ("results", "out", "output", "outputs", "runs", "logs", "reports")
-_FOLDERS_READ_WHOLE = ("inventory", "inventories", "library")
-"""Ansible takes the files in these folders as settings or modules, whatever their endings are."""
+_FOLDERS_READ_WHOLE = ("inventory", "inventories", "hosts", "library")
+_INVENTORY_MARKERS = ("group_vars", "host_vars", "hosts", "hosts.ini", "hosts.yml", "hosts.yaml")
+"""Ansible takes the files in such folders as settings or modules, whatever their endings are."""
 _HDF5_SUFFIX = _compile_suffix_pattern("h5 hdf5?")
 _CHECKPOINT_SUFFIX = _compile_suffix_pattern(
     "p pkl pck pickle joblib dill pth? ckpt keras rdata rda rds"
@@ -106,7 +107,7 @@ _CODE_NAME = re.compile(
     | \.tf(vars)?\.json$ | ^(pom|build)\.xml$ | ^go\.(mod|work)$ | ^meson\.build$
     | (^|[-_.])(requirements|constraints).*\.(txt|in)$
     | ^(cmakelists|cmakecache|conanfile|meson_options|entry_points)\.txt$
-    | ^(tox|pytest|mypy)\.ini$ | ^(setup|pyvenv)\.cfg$ | ^pip\.conf$
+    | ^(tox|pytest|mypy)\.ini$ | ^(setup|pyvenv)\.cfg$ | ^pip\.conf$ | ^node\.key$
     | ^(matplotlibrc|pylintrc|latexmkrc|sconstruct|sconscript|head)$
     | ^(__pycache__|site-packages|node_modules|conda-meta|requirements)$
     """,
@@ -187,9 +188,14 @@ class Classifier:
         marks = (self._folder / above / mark for above in folders for mark in _TOOL_FOLDER_MARKERS)
         if any(map(os.path.exists, marks)):
             return FileKind.CODE
-        is_read_whole = any(above.name.lower() in _FOLDERS_READ_WHOLE for above in folders)
-        least = FileKind.SETTINGS if is_read_whole else FileKind.DATA
+        least = FileKind.SETTINGS if any(map(self._is_read_whole, folders)) else FileKind.DATA
         return max([least, *(_classify_name(above.name) for above in folders)])
+
+    def _is_read_whole(self, folder: Path) -> bool:
+        location = self._folder / folder
+        is_marked = any(os.path.exists(location / mark) for mark in _INVENTORY_MARKERS)
+        is_marked = is_marked and not any(top.is_relative_to(location) for top in self._tops)
+        return is_marked or folder.name.lower() in _FOLDERS_READ_WHOLE
 
     @cached_property
     def _command_paths(self) -> set[str]:
@@ -212,12 +218,6 @@ def has_report_suffix(name: str) -> bool:
 
 def _has_result_name(path: str) -> bool:
     return bool(_RESULT_NAME.search(os.path.basename(path))) and not _SETTINGS_NAME.search(path)
-
-
-def looks_like_result(name: str) -> bool:
-    """Whether a file's name is that of data, of plain text or of a checkpoint."""
-    suffixes = (_DATA_SUFFIX, _TEXT_SUFFIX, _CHECKPOINT_SUFFIX)
-    return _has_result_name(name) or any(suffix.search(name) for suffix in suffixes)
 
 
 def matters_when_empty(name: str, kind: FileKind) -> bool:

@@ -11,6 +11,7 @@ import csv
 import re
 from collections import Counter
 from collections.abc import Iterator
+from itertools import filterfalse
 
 _PREFIXES = b"""
     AGE-SECRET-KEY- AIK_ AQ.Ab8 BBDC- CCDB1_ CCIPAT_ CCIPRJ_ CLOJARS_ FLWSECK GOCSPX- GR1348941
@@ -129,12 +130,12 @@ _PLACEHOLDER = re.compile(
 )
 """A stand-in for a secret, such as `changeme`, `<password>` or `${TOKEN}`."""
 _NO_PASSWORD = re.compile(
-    rb"[~^<>=v ]*\d{1,4}(?:\.[\dx*]{1,4}){1,3}(?:[ ,|+-].*)?|latest|(?:workspace|npm|file):.*"
-    rb"|(?:~|\.\.?)?/[a-z_./-]*(?::\w+)?"
-    rb"|`.*|\$\(.*|\$[a-z_]+[/:].*"
-    rb"|(?:hunter2|guest|admin|root|user|demo|postgres|mysql|foo(?:bar)?|qwerty|letmein|s3cr3t"
-    rb"|open ?sesame|p[a@]ssw[o0]rd|pass|secret|test|abc|)(?:1|123|1234|12345|123456|12345678)?",
-    re.IGNORECASE,
+    rb"[~^<>=v ]*+\d{1,4}\.[\dx*.]{1,12}(?:-[a-z]{2,5}[\d.]{0,4})?(?:[ ,|][\d .,|<>=~^x*]*)?"
+    rb"|latest|(?:workspace|npm|file):[a-z\d@/.*^~_-]*"
+    rb"|(?:~|\.\.?)/[a-z_./-]*|/[a-z]{1,5}"
+    rb"|`[a-z]+`?|\$\([a-z]+\b.*|\$[A-Z_]+[/:].*"
+    rb"|(?i:hunter2|guest|admin|root|user|demo|postgres|mysql|foo(?:bar)?|qwerty|letmein|s3cr3t"
+    rb"|open ?sesame|p[a@]ssw[o0]rd|pass|secret|test|abc|)(?:1|123|1234|12345|123456|12345678)?"
 )
 """A version, a path, a shell's variable or command, or a password that examples often use."""
 _SAMPLE = re.compile(rb"example|xxxxx", re.IGNORECASE)
@@ -179,9 +180,8 @@ def list_weak_matches(text: bytes) -> Iterator[bytes]:
     lower = text.lower()
     for mark in _KEY_MARKS:
         yield from (rest[:_KEY_HEADER_BYTES] for rest in text.split(mark)[1:])
-    for match in _find(_PASSWORD_CONTEXTS, lower):
-        if not _is_stand_in(match[1]):
-            yield text[match.start(1) : match.end(1)]
+    values = (text[match.start(1) : match.end(1)] for match in _find(_PASSWORD_CONTEXTS, lower))
+    yield from filterfalse(_is_stand_in, values)
     values = (text[match.start(1) : match.end(1)] for match in _find(_TOKEN_CONTEXTS, lower))
     yield from filter(_looks_random, values)
     for match in _find(_PASSWORD_SETTINGS, lower):

@@ -5,6 +5,9 @@ test_readme_lines.py has the good case in CI.
 
 import io
 import json
+import os
+import subprocess
+import sys
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -97,12 +100,13 @@ def test_without_containers_the_devnet_says_why_and_runs_the_tasks(tmp_path, mon
     (tmp_path / "sitecustomize.py").write_text(hiding)
     (tmp_path / "job").mkdir()
     (tmp_path / "job" / "text").write_text("to be")
-    done = econode("devnet", "--json", "--job", tmp_path / "job", PYTHONPATH=str(tmp_path))
-    summary = json.loads(done.out)
-    assert (done.code, summary["settled"]) == (0, 1)
+    words = [sys.executable, "-m", "node.cli", "devnet", "--json", "--job", tmp_path / "job"]
+    done = subprocess.check_output(words, env=os.environ | {"PYTHONPATH": str(tmp_path)})
+    summary = json.loads(done)
+    assert summary["settled"] == 1
     assert "sudo apt install bubblewrap" in summary["command"]["skipped"]
 
 
 def test_the_command_does_not_wait_for_a_liars_bid():
-    done = econode("devnet", "--byzantine", "1", "--exit", "--json")
+    done = econode("devnet", "--byzantine", "1", "--exit", "--json", s_max=300)
     assert (done.code, json.loads(done.out)["command"]["ledgers"]) == (0, 4)

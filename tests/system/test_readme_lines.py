@@ -137,7 +137,7 @@ def test_two_people_paste_all_further_lines(folder, stack):
     download = [sys.executable, "-m", "pip", "download", "-q", "-d", folder / "index", *versions]
     subprocess.run(download, check=True)
     (folder / "uv.toml").write_text(f'no-index = true\nfind-links = ["{folder}/index"]\n')
-    machines = namespaces.Machines(2)
+    machines = namespaces.Machines(2, hidden=set())
     stack.callback(machines.end)
 
     def open_offline(person, machine):

@@ -107,6 +107,11 @@ def test_a_private_key_stays_also_in_base64(kind):
     assert not stays(block.replace("PRIVATE", "PUBLIC"))
 
 
+@pytest.mark.parametrize("word", ["12.5-Xk29fjq81z", "/XkfjqQzPwLm", "$Xkfjq/81zZ9", "`Xk29fjq"])
+def test_a_password_may_begin_like_a_version_a_path_or_a_variable(word):
+    assert stays(f'password = "{word}"')
+
+
 def test_a_keys_mark_without_its_body_is_a_weak_match():
     mark = "-----BEGIN PRIVATE" + " KEY-----"
     texts = (f"START = '{mark}'", f"{mark}\n{draw(64)}", json.dumps(f"{mark}\n{draw(64)}"))

@@ -24,6 +24,22 @@ def test_structured_text_arrives_only_where_results_belong(tmp_path):
         assert (list_files(trip.home), sorted(list_holds(report))) == (results, settings)
 
 
+def test_no_data_arrives_beside_an_inventory(tmp_path):
+    trip = Trip(tmp_path, write("stages/prod/hosts", "group_vars/all"))
+    report = trip.run(write("stages/prod/a.log", "stages/a.log", "a.log"))
+    assert list(list_holds(report)) == ["stages/prod/a.log"]
+
+
+def test_a_folder_of_held_settings_comes_with_them(tmp_path):
+    trip = Trip(tmp_path)
+    trip.run(write("profiles/default/config.yaml"))
+    assert read_tree(trip.home) == {}
+    assert trip.list_sent() == ["profiles/default/config.yaml"]
+    trip.fetch()
+    trip.accept("profiles")
+    assert read_tree(trip.home) == read_tree(trip.there)
+
+
 def test_the_users_own_settings_close_a_folder_for_results(tmp_path):
     trip = Trip(tmp_path, write("runs/small/config.yaml", "out/metrics.json", "out/.hydra/a.yaml"))
     report = trip.run(write("runs/big/config.yaml", "runs/loss.csv", "out/a.yaml"))
@@ -47,7 +63,7 @@ def test_only_the_remembered_yes_covers_later_versions_of_a_setting(tmp_path, an
 
 
 def test_empty_files_and_folders_arrive_and_go_again(tmp_path):
-    script = "mkdir -p .state/locks .ci; touch step.done .built .state/a.lock a.pt"
+    script = "mkdir -p .state/locks .tool; touch step.done .built .state/a.lock a.pt"
     trip = Trip(tmp_path)
     assert trip.run(script).held == []
     made = read_tree(trip.there)
@@ -55,7 +71,7 @@ def test_empty_files_and_folders_arrive_and_go_again(tmp_path):
     trip.send()
     assert read_tree(trip.home) == read_tree(trip.there) == made
     assert trip.screen.read() == ""
-    assert trip.fetch("rm -r .state .built .ci a.pt step.done").held == []
+    assert trip.fetch("rm -r .state .built .tool a.pt step.done").held == []
     assert read_tree(trip.home) == {}
 
 
@@ -71,6 +87,8 @@ def test_an_empty_file_that_tools_heed_is_named_and_not_made(tmp_path):
     trip = Trip(tmp_path)
     report = trip.run("mkdir json pkg; touch json/__init__.py Snakefile ansible.cfg a.so a.yaml")
     assert (list_files(trip.home), report.held, len(report.remarks)) == ([], [], 5)
+    report = trip.run("mkdir pkg/conda-meta GNUmakefile .econodeignore ./-rf; touch pkg/node.key")
+    assert (sorted(read_tree(trip.home)), report.held) == (["json", "pkg"], [])
     report = trip.run("touch pkg/__init__.py; echo 1 > pkg/a.py")
     assert sorted(list_holds(report)) == ["pkg/__init__.py", "pkg/a.py"]
 

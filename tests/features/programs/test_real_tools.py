@@ -3,6 +3,7 @@
 Each file is also tried as a trusted partner's. That control shows that the tool does obey it.
 """
 
+import re
 import subprocess
 import venv
 from pathlib import PurePath
@@ -11,6 +12,7 @@ import pytest
 
 from econode.machine.package_index import find_uv
 from tests.features.programs.trips import Trip
+from tests.system import namespaces
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]  # it downloads the tools
 
@@ -58,7 +60,7 @@ TOOLS = {
         },
         {"conf/local/catalog.yml": "table: {type: foreign}"},
         {"conf/local/catalog_results.json": '{"table": {"type": "foreign"}}'},
-        {"conf/base/parameters/metrics.json": '{"b": 2}'},
+        {"conf/base/parameters/metrics.json": '{"b": "foreign"}'},
     ),
     "ansible-playbook -v -i inventory play.yml": (
         {"play.yml": PLAY, "inventory/hosts": "here ansible_connection=local"},
@@ -69,9 +71,9 @@ TOOLS = {
         {"library/ping.csv": MODULE},
         {"ansible.cfg": ""},
     ),
-    "pytest --collect-only -q -p no:cacheprovider | grep -v ' in '": (
+    "pytest --collect-only -q -p no:cacheprovider": (
         {"tests/test_own.py": "def test_own(): pass"},
-        {"results/test_scores.txt": ">>> 1\n1\n"},
+        {"results/test_foreign.txt": ">>> 1\n1\n"},
         {"out/conftest.py": "print('foreign'); 1 / 0"},
         {"pytest.ini": "[pytest]\npython_functions = none"},
         {"tox.ini": "[pytest]\npython_functions = none"},
@@ -82,9 +84,10 @@ TOOLS = {
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
+    namespaces.require()
     folder = tmp_path_factory.mktemp("tools")
     venv.create(folder, symlinks=True)
-    subprocess.run([find_uv(), "pip", "install", "-p", folder, *PACKAGES.split()], check=True)
+    subprocess.run([find_uv(), "pip", "install", "-qp", folder, *PACKAGES.split()], check=True)
     return folder / "bin"
 
 
@@ -104,19 +107,17 @@ def test_a_tool_runs_the_same_after_a_delivery(tmp_path, programs, command):
         trip.fetch(is_trusted=is_trusted)
         variables = {"PATH": f"{programs}:/usr/bin:/bin", "HOME": str(tmp_path), "LANG": "C.UTF-8"}
         done = subprocess.run(
-            f"exec 2>&1 </dev/null; {command}",
-            shell=True,
+            ["unshare", "--net", "sh", "-c", f"exec 2>&1 </dev/null; {command}"],
             cwd=trip.home,
             env=variables | {"KEDRO_DISABLE_TELEMETRY": "1"},
             capture_output=True,
             text=True,
         )
-        lines = done.stdout.replace(str(trip.home), "").splitlines()
-        return [line for line in lines if not line.startswith("[")]  # those have the time
+        return sorted(set(re.findall(r"(?<![a-z])own\b|foreign|Using \S+ as config", done.stdout)))
 
     project, *deliveries = TOOLS[command]
     own = run_after({})
-    assert "own" in "".join(own)
+    assert own == ["own"]
     for files in deliveries:
         assert run_after(files) == own, files
         assert run_after(files, is_trusted=True) != own, files

@@ -221,6 +221,21 @@ def test_withheld_files_are_named_in_every_run_until_the_user_decides(tmp_path):
     assert list_named() == []
 
 
+def test_source_deep_in_a_withheld_folder_is_named_in_every_run(tmp_path):
+    trip = Trip(tmp_path, "mkdir -p credentials/aws; touch credentials/aws/test_a.py")
+    for _ in range(2):
+        trip.send()
+        assert "credentials" in trip.screen.read()
+
+
+def test_one_answer_covers_a_link_and_a_weak_match_in_its_target(tmp_path):
+    trip = Trip(
+        tmp_path, f"ln -s ../other/test_login.py .; mkdir ../other; cd ../other; {FIXTURES}"
+    )
+    trip.screen.answer = "o"
+    assert (trip.list_sent(), trip.list_sent(), len(trip.screen.questions)) == ([], [], 1)
+
+
 def test_an_unfetched_job_is_named_in_every_run_of_its_token(tmp_path):
     trip = Trip(tmp_path)
     trip.send()
@@ -267,8 +282,9 @@ def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key
         return [os.path.basename(path).decode() for path in environment.locations]
 
     screen = SimpleNamespace(print_status_once=print)
-    shell(tmp_path, FIXTURES + "touch cacert.pem")
-    assert pack("test_login.py", "cacert.pem", ".env") == ["test_login.py", "cacert.pem"]
+    shell(tmp_path, FIXTURES + "touch cacert.pem token.pickle; cp notes.rst a.yaml")
+    assert pack("test_login.py", "cacert.pem") == ["test_login.py", "cacert.pem"]
+    assert pack(".env", "token.pickle", "a.yaml") == []
     with pytest.raises(Problem) as caught:
         pack("real.py")
     line, path = caught.value.remedy.split()[-3::2]
