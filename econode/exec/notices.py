@@ -79,9 +79,8 @@ class Notices:
         line = f"staying here: {'; '.join(parts)}"
         if Omission.SECRET in left.values():
             line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
-            line += (
-                "" if self._scan.missed.isdisjoint(left) else ", and NAME alone keeps it quietly"
-            )
+            if not self._scan.missed.isdisjoint(left):
+                line += "; without the !, it ends this notice"
         if options:
             line += f". To send more: {' '.join(options)}"
         if parts:
