@@ -37,6 +37,7 @@ _PATH_FILE = (
 """Puts the carried files first among the packages, since they are those on the buyer's disk."""
 _NOTICE_SECONDS = 2.0
 _SETTINGS_SUFFIXES = (b".json", b".yaml", b".yml", b".toml", b".ini", b".cfg", b".conf")
+_PAGE_SUFFIXES = (b".html", b".svg", b".png")
 _MODULE_SUFFIXES = (b".py", b".pyc", b".so")
 
 
@@ -143,7 +144,7 @@ def _must_stay(location: bytes, finding: Finding) -> bool:
     is_module = name.endswith(_MODULE_SUFFIXES)
     if name == b"RECORD":  # it has only hashes, and one of them may begin like a token
         return False
-    is_code = is_module or has_source_suffix(os.fsdecode(name))
+    is_code = is_module or name.endswith(_PAGE_SUFFIXES) or has_source_suffix(os.fsdecode(name))
     is_certificate = name.endswith(b".pem") and not finding.weak_digest
     has_secret_name = judge_name(name) is Omission.SECRET and not (is_code or is_certificate)
     sets_password = bool(finding.weak_digest) and name.endswith(_SETTINGS_SUFFIXES)
