@@ -9,9 +9,10 @@ from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.paths import PathNames
 from econode.folders.consent import Consent, read_sellers
 from econode.folders.project import Project
-from econode.folders.scanning import Scan, Survey, Surveyor
+from econode.folders.scanning import Scan
 from econode.folders.scope import Extra, ExtraKind, Scope
 from econode.folders.shipment import Shipment
+from econode.folders.surveying import Survey, Surveyor
 from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
 from econode.text.quantities import format_count
@@ -19,13 +20,13 @@ from econode.text.quantities import format_count
 _ONLY = ("o", "only")
 
 
-def describe_size(scan: Scan) -> str:
+def _describe_size(scan: Scan) -> str:
     entries = (*scan.entries.values(), *scan.included.values())
     recipes = [entry.content for entry in entries if entry.kind is Kind.FILE]
-    return _describe_files(len(recipes), count_bytes(b"".join(recipes)))
+    return describe_files(len(recipes), count_bytes(b"".join(recipes)))
 
 
-def _describe_files(count: int, size: int) -> str:
+def describe_files(count: int, size: int) -> str:
     return f"{format_count(count, 'file')}, {format_bytes(size)}"
 
 
@@ -59,7 +60,7 @@ class Question:
             self._ask(is_first=True)
         shipment = pack(self._find_scope())
         if self._is_confirmed:
-            self._announce(new_sellers, describe_size(shipment.scan))
+            self._announce(new_sellers, _describe_size(shipment.scan))
         wanted = {*self._consent.proposed, *shipment.scan.wanted.values()}
         is_open = wanted - self._consent.read_answers(self._recipients).keys()
         if self._may_ask and is_open and self._ask(is_first=False):
@@ -85,7 +86,7 @@ class Question:
         surveyor = Surveyor(self._open_project(scope.root), scope, proposed)
         surveyor.list_all()
         survey = surveyor.survey
-        self._announce(self._recipients, _describe_files(survey.files[None], survey.sizes[None]))
+        self._announce(self._recipients, describe_files(survey.files[None], survey.sizes[None]))
         if not self._may_ask:
             raise _make_refusal()
         surveyor.search_tracked(partial(make_reading_meter, self._display))
@@ -118,7 +119,7 @@ def _describe_extras(
 ) -> Iterator[str]:
     def measure(chosen: Collection[Extra]) -> str:
         count = sum(survey.files[extra] for extra in chosen)
-        return _describe_files(count, sum(survey.sizes[extra] for extra in chosen))
+        return describe_files(count, sum(survey.sizes[extra] for extra in chosen))
 
     paths = {extra: path for path, extra in survey.wanted.items()}
     targets_by_folder = defaultdict(list)

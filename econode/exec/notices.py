@@ -16,6 +16,7 @@ from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
 
 _OPTIONS_SUGGESTED = 6
+_MISSED_NAMED = 20
 JOBS_NAMED = 5
 
 
@@ -69,9 +70,15 @@ class Notices:
                 lead = "the rest of " if kind is ExtraKind.ROOT else ""
                 parts.append(lead + os.fsdecode(path))
                 options.append(option)
-        if left:
-            reasons = {path: self._explain(path) for path in left}
-            parts.append(self._names.summarize_reasons(reasons))
+        # A line in the ignore file needs a file's own name, so these are not grouped by folder.
+        missed = sorted(path for path in self._scan.missed if left.get(path) is Omission.SECRET)
+        if missed:
+            more = len(missed) - _MISSED_NAMED
+            rest = f" and {more:,} more, which --dry-run lists" if more > 0 else ""
+            names = self._names.list_each(missed[:_MISSED_NAMED])
+            parts.append(f"{names}{rest} ({Omission.SECRET.value})")
+        if others := left.keys() - set(missed):
+            parts.append(self._names.summarize_reasons({x: self._explain(x) for x in others}))
         wanted = {path for path in left if path in self._scan.wanted}
         matches = {path for path in wanted if left[path] is Omission.SECRET}
         includes = sorted(set(map(self._suggest_include, wanted - matches)))
@@ -79,7 +86,7 @@ class Notices:
         line = f"staying here: {'; '.join(parts)}"
         if Omission.SECRET in left.values():
             line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
-            if not self._scan.missed.isdisjoint(left):
+            if missed:
                 line += "; without the !, it ends this notice"
         if options:
             line += f". To send more: {' '.join(options)}"
@@ -123,7 +130,7 @@ class Notices:
         for job in sorted({get_job(held.runs[-1]) for held in missing}):
             records = [held for held in missing if get_job(held.runs[-1]) == job]
             is_foreign = any((held.token or "") != self._history.token for held in records)
-            cause = "another token's job left them held" if is_foreign else "they are still held"
+            cause = "a token's job left them held" if is_foreign else "they are still held"
             names = self._names.summarize(list_paths(records))
             folder = self._names.show(f"{RESULTS_FOLDER}/{get_job(records[0].run)}".encode())
             has_source = any(held.is_own_source for held in records)

@@ -32,6 +32,7 @@ _EDITED = "it changed here during the run, so the results do not reflect that"
 _JOINED = "several runs added lines to it, and all were kept"
 _ONE_KEPT = "several runs made it alike, and one copy is kept; to collect lines, create it first"
 _DROPPED = "it is empty, yet tools would heed it, so it was not made here"
+_TOUCHED = "the run touched it; delete it if you do not take the held results"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
@@ -46,6 +47,7 @@ class Delivery:
         self._tree = LocalTree(project, run.baseline.terms.links)
         self._results = HeldResults(project)
         self.report = Report()
+        self._touched_markers: list[bytes] = []
         self._placer = Placer(self._tree, run.job, self.report)
         self._placed_topic = name_placed_topic(run.job, run.part)
 
@@ -226,6 +228,8 @@ class Delivery:
         bare = _list_bare_folders(incoming)
         self._place([x for path, x in incoming.items() if not (x.hold or path in bare)])
         still_held = {held.entry.path for held in self.report.held}
+        if still_held:
+            self.report.remarks |= dict.fromkeys(self._touched_markers, _TOUCHED)
         self._discard([held for path, held in carried.items() if path not in still_held])
 
     def _list_carried(self, changes: Mapping[bytes, Entry]) -> dict[bytes, Held]:
@@ -300,6 +304,8 @@ class Delivery:
         hold = judge.apply_policy(change)
         if hold is None or (is_sent and not self._tree.is_linked(change.entry.path)):
             os.utime(self._tree.locate(change.entry.path), ns=(modified_ns, modified_ns))
+            if not change.entry.content:
+                self._touched_markers.append(change.entry.path)
 
     def _is_rival(self, held: Held) -> bool:
         """Whether another run has made this held result while this one ran."""

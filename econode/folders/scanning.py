@@ -4,7 +4,6 @@ import hashlib
 import os
 import stat
 import time
-from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
@@ -66,18 +65,7 @@ class Scan:
         return [replace(entry, path=path[1:]) for path, entry in self.included.items()]
 
 
-@dataclass
-class Survey:
-    """The files and bytes that each further consent would add. None stands for the rest."""
-
-    files: Counter[Extra | None] = field(default_factory=Counter)
-    sizes: Counter[Extra | None] = field(default_factory=Counter)
-    wanted: dict[bytes, Extra] = field(default_factory=dict)
-    matches: dict[Extra, bytes] = field(default_factory=dict)
-    """The path for each consent to weak matches of secrets."""
-
-
-class _Folder(NamedTuple):
+class ListedFolder(NamedTuple):
     """A folder that is being listed, and what its entries inherit."""
 
     prefix: bytes
@@ -91,7 +79,7 @@ class _Folder(NamedTuple):
     """The consent that the folder's entries lack."""
 
 
-class _File(NamedTuple):
+class ListedFile(NamedTuple):
     """A regular file whose name may go. Its entry belongs into `entries`."""
 
     entries: dict[bytes, Entry]
@@ -104,7 +92,7 @@ class _File(NamedTuple):
 
 def scan_project(project: Project, scope: Scope, make_meter: MakeMeter = show_nothing) -> Scan:
     """List and hash the files to send. Raises Problem."""
-    scanner = _Scanner(project, scope)
+    scanner = Scanner(project, scope)
     scanner.list_all()
     scan = scanner.read_all(make_meter)
     project.save_index(scan.entries, scan.included, scan.left)
@@ -122,18 +110,18 @@ def _explain_errors() -> Iterator[None]:
         raise Problem("unreadable", detail, remedy=f"name it in {IGNORE_FILE}") from None
 
 
-class _Scanner:
+class Scanner:
     """One pass over a scope. All is listed before any file is read, so that the total is known."""
 
     def __init__(self, project: Project, scope: Scope) -> None:
         self._project = project
         self._scope = scope
-        self._unread: list[_File] = []
+        self._unread: list[ListedFile] = []
         self._scan = Scan()
         self._tracked = TrackedPaths()
         self._includes = scope.list_paths(ExtraKind.INCLUDE)
         self._own_outputs = {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
-        self._waiting: list[_Folder] = []
+        self._waiting: list[ListedFolder] = []
         self._entries = self._scan.entries
         self._prefix = project.prefix
 
@@ -141,7 +129,7 @@ class _Scanner:
         scope = self._scope
         check_root(scope.root)
         with _explain_errors():
-            self._waiting.append(_Folder(b"", load_ignore_rules(scope.root), (scope.root,)))
+            self._waiting.append(ListedFolder(b"", load_ignore_rules(scope.root), (scope.root,)))
             self._visit_waiting()
             working_folder = scope.to_relative(scope.working_folder)
             self._add_folders([working_folder, *list_parents(working_folder)])
@@ -162,19 +150,22 @@ class _Scanner:
                 self._scan.missed.add(path)
         return self._scan
 
-    def _read(self, file: _File, on_read: Callable[[int], None]) -> None:
+    def _read(self, file: ListedFile, on_read: Callable[[int], None]) -> None:
         status = os.lstat(file.location)  # the listing may be minutes old
         if not stat.S_ISREG(status.st_mode):
             self._scan.left[file.path] = Omission.SPECIAL
             return
-        entry, finding = self._project.read_file(file.path, file.location, status, on_read)
-        match = _identify_match(file, finding)
+        entry, finding = self._examine(file._replace(status=status), on_read)
+        match = identify_match(file, finding)
         if file.is_forced or not (finding.has_key or match) or match in self._scope.extras:
             file.entries[file.path] = entry
             return
         self._scan.left[file.path] = Omission.SECRET
         if match and file.location in self._tracked:
             self._scan.wanted[file.path] = match
+
+    def _examine(self, file: ListedFile, on_read: Callable[[int], None]) -> tuple[Entry, Finding]:
+        return self._project.read_file(file.path, file.location, file.status, on_read)
 
     def _is_needed(self, location: bytes) -> bool:
         below = (name for _, _, names in os.walk(location) for name in names)
@@ -188,7 +179,7 @@ class _Scanner:
         parent, name = os.path.split(path)
         trees = () if os.path.islink(path) else (os.path.realpath(path),)
         self._add_folders(list_parents(path))
-        self._visit(_Folder(os.path.join(parent, b""), load_ignore_rules(parent), trees), name)
+        self._visit(ListedFolder(os.path.join(parent, b""), load_ignore_rules(parent), trees), name)
         self._visit_waiting()
 
     def _visit_waiting(self) -> None:
@@ -200,7 +191,7 @@ class _Scanner:
                 except FileNotFoundError:  # it was deleted meanwhile
                     continue
 
-    def _list_names(self, folder: _Folder) -> list[bytes]:
+    def _list_names(self, folder: ListedFolder) -> list[bytes]:
         try:
             names = os.listdir(self._prefix + folder.prefix)
         except FileNotFoundError:
@@ -210,7 +201,7 @@ class _Scanner:
             raise Problem("too-large", detail, remedy=f"name some in {IGNORE_FILE}")
         return names
 
-    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
+    def _add_plain_files(self, folder: ListedFolder, names: list[bytes]) -> list[bytes]:
         """Add the unchanged ordinary files by a short way, and return the other names."""
         rules = folder.ignore_rules
         if not (names and self._project.has_index) or folder.restriction or rules.is_folder_ignored:
@@ -234,7 +225,7 @@ class _Scanner:
             os.close(descriptor)
         return others
 
-    def _visit(self, folder: _Folder, name: bytes) -> None:
+    def _visit(self, folder: ListedFolder, name: bytes) -> None:
         path = folder.prefix + name
         location = self._prefix + path
         status = os.lstat(location)
@@ -257,7 +248,12 @@ class _Scanner:
             self._scan.left[path] = omission
 
     def _add(
-        self, folder: _Folder, path: bytes, location: bytes, status: os.stat_result, is_forced: bool
+        self,
+        folder: ListedFolder,
+        path: bytes,
+        location: bytes,
+        status: os.stat_result,
+        is_forced: bool,
     ) -> Omission | None:
         """Add a path whose name may go, or return why its kind or its content must stay."""
         if stat.S_ISREG(status.st_mode):
@@ -267,7 +263,7 @@ class _Scanner:
             is_doubtful = folder.restriction is Omission.SECRET
             is_doubtful = is_doubtful and not has_source_suffix(os.fsdecode(path))
             self._add_file(
-                folder, _File(self._entries, path, location, status, is_forced, is_doubtful)
+                folder, ListedFile(self._entries, path, location, status, is_forced, is_doubtful)
             )
             return None
         if stat.S_ISLNK(status.st_mode):
@@ -281,7 +277,7 @@ class _Scanner:
         self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
         return None
 
-    def _add_file(self, folder: _Folder, file: _File) -> None:
+    def _add_file(self, folder: ListedFolder, file: ListedFile) -> None:
         self._unread.append(file)
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
@@ -290,8 +286,8 @@ class _Scanner:
     # --- names that stay by default ---------------------------------------------------------------
 
     def _find_exception(
-        self, folder: _Folder, path: bytes, omission: Omission | None, is_forced: bool
-    ) -> _Folder | None:
+        self, folder: ListedFolder, path: bytes, omission: Omission | None, is_forced: bool
+    ) -> ListedFolder | None:
         """What a path inherits if it goes despite its name. If it stays, that is recorded."""
         location = self._prefix + path
         if omission in (None, Omission.HIDDEN) and folder.restriction:
@@ -313,7 +309,7 @@ class _Scanner:
         self._scan.left[path] = omission
         return None
 
-    def _judge_hidden(self, folder: _Folder, path: bytes) -> _Folder | None:
+    def _judge_hidden(self, folder: ListedFolder, path: bytes) -> ListedFolder | None:
         location = self._prefix + path
         opened = folder._replace(shows_hidden=True, restriction=None)
         if folder.shows_hidden or path in self._delivered or is_within(location, *self._includes):
@@ -363,7 +359,7 @@ class _Scanner:
 
     # --- links ------------------------------------------------------------------------------------
 
-    def _add_link(self, folder: _Folder, path: bytes) -> Omission | None:
+    def _add_link(self, folder: ListedFolder, path: bytes) -> Omission | None:
         location = self._prefix + path
         target = os.path.realpath(location)
         if content := self._find_link_content(folder, location, target):
@@ -384,7 +380,7 @@ class _Scanner:
         behind = folder._replace(trees=(*folder.trees, target), ignore_rules=ignore_rules)
         return self._add(behind, path, target, os.lstat(target), is_forced=False)
 
-    def _find_link_content(self, folder: _Folder, location: bytes, target: bytes) -> bytes:
+    def _find_link_content(self, folder: ListedFolder, location: bytes, target: bytes) -> bytes:
         """The text with which a link reaches its target at the seller; empty if that stays."""
         if not folder.trees:
             return b""
@@ -409,68 +405,7 @@ class _Scanner:
         return {path: os.path.realpath(path) for path in paths}
 
 
-class Surveyor(_Scanner):
-    """Measures what would go if the user agreed to everything. Methods raise Problem.
-
-    `open_extras` are the parts of `scope` to which the user has yet to agree.
-    """
-
-    def __init__(self, project: Project, scope: Scope, open_extras: set[Extra]) -> None:
-        super().__init__(project, scope)
-        self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
-        self._files: list[_File] = []
-        self.survey = Survey()
-
-    def search_tracked(self, make_meter: MakeMeter) -> None:
-        """Add the weak matches of secrets to the survey. `list_all` alone reads no file."""
-        files = [x for x in self._files if not x.is_forced and x.location in self._tracked]
-        sizes = [min(file.status.st_size, SECRET_SEARCH_BYTES) for file in files]
-        on_read = make_meter(sum(sizes))
-        for file, size in zip(files, sizes, strict=True):
-            with suppress(OSError):  # the scan reports that, if the file goes
-                status = os.lstat(file.location)
-                finding = self._project.search_file(file.path, file.location, status)
-                match = _identify_match(file, finding)
-                if match and match not in self._scope.extras:
-                    self.survey.matches[match] = file.path
-            on_read(size)
-
-    def _add_plain_files(self, folder: _Folder, names: list[bytes]) -> list[bytes]:
-        return names
-
-    def _has_consent(self, path: bytes, extra: Extra) -> bool:
-        if extra not in self._scope.extras:
-            self.survey.wanted[path] = extra
-        return True
-
-    def _list_names(self, folder: _Folder) -> list[bytes]:
-        if self.survey.files[self._find_needed_extra(folder, folder.prefix)] > manifest.ENTRIES_MAX:
-            return []
-        try:
-            return os.listdir(self._prefix + folder.prefix)
-        except OSError:  # the scan reports that, if the folder goes
-            return []
-
-    def _add_file(self, folder: _Folder, file: _File) -> None:
-        extra = self._find_needed_extra(folder, file.path)
-        self.survey.files[extra] += 1
-        self.survey.sizes[extra] += file.status.st_size
-        self._files.append(file)
-
-    def _find_needed_extra(self, folder: _Folder, path: bytes) -> Extra | None:
-        """The consent towards whose size a path counts."""
-        if folder.extra and folder.extra not in self._scope.extras:
-            return folder.extra
-        location = self._prefix + path
-        for extra in self._open_extras:
-            if extra.kind is ExtraKind.ROOT and is_within(location, self._scope.working_folder):
-                return None
-            if extra.kind is not ExtraKind.OUTPUTS and is_within(location, extra.path):
-                return extra
-        return None
-
-
-def _identify_match(file: _File, finding: Finding) -> Extra | None:
+def identify_match(file: ListedFile, finding: Finding) -> Extra | None:
     """The consent that a file needs for its weak matches. Raises OSError."""
     if finding.has_key or not (finding.weak_digest or file.has_doubtful_name):
         return None
@@ -488,7 +423,7 @@ def _judge_path(path: bytes, name: bytes) -> Omission | None:
     return judge_name(name)
 
 
-def _judge_target(folder: _Folder, location: bytes, target: bytes) -> Omission | None:
+def _judge_target(folder: ListedFolder, location: bytes, target: bytes) -> Omission | None:
     """Why no consent can send the target of the link at `location`."""
     if holds_home(target) or any(is_within(tree, target) for tree in folder.trees):
         return Omission.ENDLESS_LINK

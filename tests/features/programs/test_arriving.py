@@ -75,6 +75,11 @@ def test_empty_files_and_folders_arrive_and_go_again(tmp_path):
     assert read_tree(trip.home) == {}
 
 
+def test_a_touched_marker_is_named_while_results_are_held(tmp_path):
+    trip = Trip(tmp_path, "touch -t 202001010000 train.done")
+    assert list(trip.run("echo 1 > model.pt; touch train.done").remarks) == [b"train.done"]
+
+
 def test_an_empty_arrival_gives_no_right_to_fill_it_or_to_read_it(tmp_path):
     trip = Trip(tmp_path)
     trip.run("mkdir group_vars .private; touch group_vars/all .notes")

@@ -86,7 +86,7 @@ FAULTS = {
         lambda *_: Continuation(),
         "other start",
     ),
-    "delivered state stays": ("econode.folders.scanning._Scanner._delivered", set(), "other start"),
+    "delivered state stays": ("econode.folders.scanning.Scanner._delivered", set(), "other start"),
     "an open database": (
         "econode.folders.local_tree.find_open_for_writing",
         lambda _: set(),

@@ -2,6 +2,7 @@
 
 import os
 import random
+import re
 from types import SimpleNamespace
 
 import pytest
@@ -11,6 +12,7 @@ from econode.exec.including import read_time_zone
 from econode.folders.baseline import note_abandoned, note_unfetched
 from econode.folders.scanning import scan_project
 from econode.folders.scope import Scope
+from econode.folders.surveying import preview_project
 from node.problem import Problem
 from tests.features.programs.trips import COMMIT, Trip, shell
 
@@ -221,6 +223,15 @@ def test_withheld_files_are_named_in_every_run_until_the_user_decides(tmp_path):
     assert list_named() == []
 
 
+def test_many_withheld_files_are_named_as_the_ignore_file_needs_them(tmp_path):
+    script = "mkdir tests; for n in $(seq 12); do echo 'pwd = \"Winter24\"' > tests/$n.py; done"
+    trip = Trip(tmp_path, script)
+    trip.send()
+    names = re.findall(r"tests/\S*py", trip.screen.read())
+    (trip.home / ".econodeignore").write_text("".join(f"!{name}\n" for name in names))
+    assert len(trip.list_sent()) == 12
+
+
 def test_source_deep_in_a_withheld_folder_is_named_in_every_run(tmp_path):
     trip = Trip(tmp_path, "mkdir -p credentials/aws; touch credentials/aws/test_a.py")
     for _ in range(2):
@@ -269,6 +280,9 @@ def test_the_question_comes_before_any_large_file_is_read(tmp_path, monkeypatch)
             trip.send()
     assert "(1 file, 3.1 MB) goes to bob" in trip.screen.read()
     root = bytes(trip.home)
+    with monkeypatch.context() as patch:
+        patch.delattr("econode.folders.chunking.cut_file")
+        assert preview_project(trip.project, Scope(root, root))[1] == 3 << 20
     totals = []
     scan_project(trip.project, Scope(root, root), lambda total: totals.append(total) or id)
     assert totals == [3 << 20]

@@ -5,12 +5,12 @@ from contextlib import closing
 
 import typer
 
-from econode.exec.asking import describe_size
+from econode.exec.asking import describe_files
 from econode.exec.options import Options
 from econode.exec.paths import PathNames
 from econode.folders.consent import Consent
 from econode.folders.project import Project
-from econode.folders.scanning import scan_project
+from econode.folders.surveying import preview_project
 from econode.formats.commands.manifest import Kind
 from econode.project.filtering import Omission
 from node.commands.common import make_printable
@@ -21,16 +21,17 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     scopes = [consent.find_scope([seller]) for seller in consent.list_sellers()]
     scope = consent.make_scope(extra for known in scopes for extra in known.extras)
     with closing(Project(os.fsdecode(scope.root), options.variables)) as project:
-        scan = scan_project(project, scope)
+        scan, size = preview_project(project, scope)
     show = PathNames(scope.root, scope.working_folder).show
     entries = scan.entries | scan.included
     lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
     for path, omission in sorted(scan.left.items()):
         is_asked = omission is Omission.SECRET and path in scan.wanted
-        lines.append(f"stays  {show(path)}: {omission.value}{'; your yes sends it' * is_asked}")
+        lines.append(f"stays  {show(path)}: {omission.value}{', by a weak sign' * is_asked}")
     lines += [
         f"asks   {show(path)}: it needs your yes, or --{kind}"
         for kind, path in sorted(consent.proposed - scope.extras)
     ]
-    typer.echo("\n".join(map(make_printable, [*lines, f"{describe_size(scan)} would go"])))
+    files = sum(entry.kind is Kind.FILE for entry in entries.values())
+    typer.echo("\n".join(map(make_printable, [*lines, f"{describe_files(files, size)} would go"])))
     return 0
