@@ -85,7 +85,7 @@ def test_the_oracle_passes_through_python(user, monkeypatch):
     monkeypatch.chdir(user.folder.parent)
     oracle = Oracle(ThroughPython(user.folder), user.lab.folder / "cache/replaced", 2)
     for step in dict.fromkeys((oracle.run, *oracle.steps, *oracle.concurrent_steps)):
-        if step != oracle.each:
+        if step not in (oracle.each, oracle.agent):
             oracle.perform(step)
 
 

@@ -85,7 +85,7 @@ class EachRunner:
         if runs_here and (count := sum(item.is_local_only for item in self._sweep.items)):
             self._display.print_status(
                 f"{format_count(count, 'input')} can only run here, in the real folder;"
-                " --root or --include sends them"
+                " --dry-run says why a file stays, and --root or --include sends more"
             )
 
     def _show_progress(self) -> None:
