@@ -169,7 +169,7 @@ def test_two_people_paste_all_further_lines(folder, stack):
         model = stack.enter_context(serving(port=8080))
     bobs.send(f"{serve}\n")
     bobs.expect("Ctrl-C")
-    for line in anns.paste(token).splitlines()[-4:-1]:
+    for line in re.findall(r"(?m)^.*OPENAI_.*", anns.paste(token)):
         anns.paste(line)
     run_program(chat)
     assert model.last["messages"][0]["content"] == "What is the capital of France?"
