@@ -485,4 +485,5 @@ def _find_meant_program(program: str) -> str:
     installed = [name for name in _COMMON_PROGRAMS if shutil.which(name)]
     if program in _COMMON_PROGRAMS:
         return "python3" if program == "python" and "python3" in installed else ""
-    return "".join(difflib.get_close_matches(program, installed, 1, _TYPO_SIMILARITY))
+    similar = [name for name in installed if abs(len(name) - len(program)) <= 1]
+    return "".join(difflib.get_close_matches(program, similar, 1, _TYPO_SIMILARITY))

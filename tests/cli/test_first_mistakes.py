@@ -29,10 +29,11 @@ def test_without_a_partner_exec_names_what_one_person_can_do():
 
 
 @pytest.mark.parametrize(
-    ("program", "is_typo"), [("pyhton", True), ("python", True), ("cmake", False), ("gcc", False)]
+    ("program", "is_typo"),
+    [("pyhton", True), ("python", True), ("cmake", False), ("gcc", False), ("gnumake", False)],
 )
 def test_a_mistyped_program_is_not_offered_from_conda(tmp_path, monkeypatch, program, is_typo):
-    for name in ("python3", "make"):
+    for name in ("python3", "make", "gmake"):
         (tmp_path / name).touch(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
     lacking = f"no program; --with {program} brings it, if conda-forge has that package"
