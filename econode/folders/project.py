@@ -1,11 +1,13 @@
 """Reads a project's files as manifest entries and chunks. An index spares unchanged files."""
 
+import hashlib
 import os
 import stat
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
-from functools import cached_property
+from functools import cache, cached_property
+from pathlib import Path
 
 import msgspec
 
@@ -15,11 +17,11 @@ from econode.folders.history import History
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
 from econode.problem import Problem
+from econode.project import environment_secrets, filtering, secret_files
 from econode.project.environment_secrets import Finding, Secrets, search_secrets
 from econode.project.filtering import judge_name
 from econode.project.ignoring import IGNORE_FILE
 from econode.project.writing import ReplacedFiles
-from econode.version import get_version
 
 SECRET_SEARCH_BYTES = 1 << 20
 _SETTLED_NS = 50_000_000
@@ -64,7 +66,7 @@ class Project:
         self._index: dict[bytes, _Indexed] = {}
         self._is_index_changed = False
         self._secrets_digest = self._secrets.compute_digest()
-        self._version = f"{get_version()} {_INDEX_FORMAT}".encode()
+        self._version = _identify_rules()
         with suppress(msgspec.DecodeError):  # all files are then read again
             stored = self.history.get("index", self._version) or b""
             self._index = msgspec.msgpack.decode(stored, type=dict[bytes, _Indexed])
@@ -169,6 +171,14 @@ class Project:
         stamp = make_stamp(status)
         self._index[path] = _Indexed(stamp, recipe, has_plain_name, finding, self._secrets_digest)
         self._is_index_changed = True
+
+
+@cache
+def _identify_rules() -> bytes:
+    """A digest of the code whose results the index keeps. The release's version is slow to get."""
+    modules = chunking, environment_secrets, filtering, secret_files
+    code = b"".join(Path(str(module.__file__)).read_bytes() for module in modules)
+    return hashlib.sha256(b"%d %b" % (_INDEX_FORMAT, code)).digest()
 
 
 def _is_settled(path: bytes, status: os.stat_result) -> bool:

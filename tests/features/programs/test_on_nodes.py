@@ -162,9 +162,9 @@ def test_an_edit_needs_few_requests_and_few_modules(user):
     assert copy(large) == "bids probe probe offer chunks order get fetched"
     assert copy("edited") == "probe probe bids offer order fetched"
     user.variables["PYTHONPROFILEIMPORTTIME"] = "1"
-    modules = set(re.findall(r"\d \| +(\S+)", user.sh("true")[1]))
+    modules = set(re.findall(r"(?m)\| +(\S+)$", user.sh("true")[1]))
     assert not modules & {"pydantic", "httpx", "crdt", "node.commands.tree", "importlib.metadata"}
-    assert 100 < len(modules) < 450
+    assert 100 < len(modules) < 480
     user.type("exec", "--forget", "-y")
     assert copy("again").startswith("bids")
 
