@@ -1,4 +1,4 @@
-"""What happened to a devnet's first command, for programs and for people."""
+"""The report on a devnet's first command, as JSON fields and as text."""
 
 import textwrap
 
@@ -18,7 +18,7 @@ class CommandReport(msgspec.Struct, kw_only=True):
     """
 
     skipped: str = ""
-    """Why no command ran; that is no failure."""
+    """The reason why the command was skipped. A skipped command does not fail the devnet."""
     failure: str = ""
     buyer: str = ""
     seller: str = ""

@@ -15,11 +15,11 @@ from pathlib import Path
 
 
 class Need(IntEnum):
-    """What a script needs besides its interpreter."""
+    """Whether a script needs installed packages, as far as its source code shows."""
 
     NOTHING = 0
     UNKNOWN = 1
-    """It imports only the standard library, but can start a program or load a module by name."""
+    """The script imports only the standard library, but may start programs or load modules."""
     PACKAGES = 2
 
 
@@ -120,7 +120,7 @@ def _list_own_files(top: Path, module: str) -> list[Path]:
         return []
     paths = list(islice(folder.rglob("*"), _LISTED_MAX))
     if len(paths) == _LISTED_MAX or any(path.suffix == ".so" for path in paths):
-        raise ValueError(f"{module} is no small package of source files")
+        raise ValueError(f"the package {module} has too many files, or compiled ones")
     return [path for path in paths if path.suffix == ".py"]
 
 
@@ -131,5 +131,5 @@ def _wins_over_packages(top: Path, module: str) -> bool:
 
 def _read_source(path: Path) -> bytes:
     if not path.is_file() or path.stat().st_size > _FILE_BYTES_MAX:
-        raise ValueError(f"{path} is no script of a usual size")
+        raise ValueError(f"{path} is not a regular file, or is too large to parse")
     return path.read_bytes()

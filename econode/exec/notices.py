@@ -33,7 +33,7 @@ class Notices:
         self._names = PathNames(shipment.scope.root, shipment.scope.working_folder)
 
     def list_before_run(self, answered: Collection[Extra], is_first: bool) -> Iterator[str]:
-        """What stays and was not yet named, what lacks a decision, and what became of results."""
+        """The lines about files that stay at home, and about held or unfetched results."""
         topic = self._history.own("left")
         named = {} if is_first else self._history.read(topic)
         referenced = {self._to_path(os.fsencode(word)) for word in self._argv[1:]}

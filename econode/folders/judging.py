@@ -32,7 +32,7 @@ from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
 
 
 class EmptyFate(Enum):
-    """What becomes of an empty file or folder that would be held if it had content."""
+    """The decision on an empty file or folder that would be held if it had content."""
 
     ARRIVES = auto()
     DROPPED = auto()
