@@ -65,7 +65,8 @@ REMEDIES: dict[str, dict[str, str]] = {
         "every_reader": "add the reader to devnet/sim/aftermath.py",
     },
     "legacy/test_former_names.py": {
-        "every_recorded_name": "restore the name or parameter, or enter a move in econode/legacy/"
+        "every_recorded_name": "restore the name or parameter, or enter a move in econode/legacy/",
+        "every_release": "commit, and run `python -m tests.legacy.record HEAD`",
     },
     "legacy/test_kept_homes.py": {"": "undo the change: it needs a new version of the rules"},
     "node/test_log_lines.py": {"every_line_of": "give the log call named above its event"},

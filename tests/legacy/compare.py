@@ -13,7 +13,7 @@ from types import ModuleType
 from econode.legacy.services import find_former_api_service, find_former_service
 from tests.legacy import record
 
-EXTRAS = {"ortools", "matplotlib", "ray", "pysyncobj"}
+EXTRAS = {"ortools", "matplotlib", "ray", "pysyncobj", "langgraph"}
 """Optional libraries. A module that fails only for lack of one of them has been found."""
 ORDERED = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 MISSING = object()
@@ -38,13 +38,7 @@ def list_losses(commit: str, package: str) -> list[str]:
 
 def compare_module(module: ModuleType, entries: list[str]) -> Iterator[str]:
     """The losses of one module, without the module's name."""
-    groups: list[list[str]] = []
-    for entry in entries:
-        if entry[0] == ".":
-            groups[-1].append(entry[1:])
-        else:
-            groups.append([entry])
-    for entry, *members in groups:
+    for entry, *members in record.group_entries(entries).values():
         name, called, parameters = entry.rstrip(")").partition("(")
         found = getattr(module, name, MISSING)
         if found is MISSING:
@@ -52,7 +46,7 @@ def compare_module(module: ModuleType, entries: list[str]) -> Iterator[str]:
         elif called:
             yield from (name + each for each in _compare_call(found, parameters))
         elif members:
-            yield from (name + each for each in _compare_class(found, members))
+            yield from (name + each for each in _compare_class(found, [x[1:] for x in members]))
 
 
 def _compare_class(owner: type, members: list[str]) -> Iterator[str]:

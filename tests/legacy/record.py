@@ -1,9 +1,10 @@
-"""Records the Python names of a commit, and reads such records.
+"""Records the public Python names of a release, and reads such records.
 
     python -m tests.legacy.record COMMIT
 
-writes `tests/legacy/names/COMMIT.txt`: the names of its Python reference, or all names if it has no
-such page. Each line is a module followed by its names:
+writes `tests/legacy/names/VERSION.txt`, with the names that the commit's Python reference shows.
+The records that are named by a commit are older than 0.2.0, and promise more than a reference.
+Each line is a module followed by its names:
 
     NAME               a constant or a class
     name(a,b=,*,c=)    a function; `=` marks a default, `/` and `*` are as in Python
@@ -15,22 +16,35 @@ such page. Each line is a module followed by its names:
 
 import ast
 import io
-import re
+import json
 import subprocess
 import sys
 import tarfile
+import tempfile
+import tomllib
+from collections import defaultdict
 from collections.abc import Iterator
+from itertools import chain
 from pathlib import Path
 
 FOLDER = Path(__file__).with_name("names")
 PACKAGES = ("econode", "identity", "crdt", "protocols", "node", "devnet")
-REFERENCE = "docs/reference/python.md"
+WHOLLY_PUBLIC = {"econode": "econode/__init__.py", "econode.responses": "econode/responses.py"}
+ASK_THE_REFERENCE = """
+import json, python_page
+entries = [each for section in python_page.list_sections().values() for each in section]
+print(json.dumps([
+    {"path": x.path, "defined_in": x.module, "title": x.title, "is_called": bool(x.function)}
+    for x in entries
+]))
+"""
+"""Runs in a copy of the commit, whose own generator of the reference knows what was public."""
 FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 
 
-def read(commit: str) -> dict[str, list[str]]:
-    """The recorded entries of a commit, by module."""
-    lines = (FOLDER / f"{commit}.txt").read_text().splitlines()
+def read(release: str) -> dict[str, list[str]]:
+    """The recorded entries of a release, by module."""
+    lines = (FOLDER / f"{release}.txt").read_text().splitlines()
     return {module: entries for module, *entries in map(str.split, lines)}
 
 
@@ -112,34 +126,63 @@ def _spell_parameters(function: ast.FunctionDef | ast.AsyncFunctionDef, skipped:
     return f"({','.join(words[skipped:])})"
 
 
-def _keep_public(module: str, entries: list[str], page: str) -> Iterator[str]:
-    public, is_kept = set(re.findall(r"^### (?:\S+\.)?(\w+)$", page, re.MULTILINE)), False
-    for entry in entries if module.partition(".")[0] == "econode" else ():
-        if not entry.startswith("."):
-            name = entry.partition("(")[0].replace("AsyncFiles", "BlockingFiles")
-            is_kept = name in public or module in ("econode", "econode.responses")
-        if is_kept:
-            yield entry
+def group_entries(entries: list[str]) -> dict[str, list[str]]:
+    """Each name's own entry, followed by those of its members."""
+    groups: dict[str, list[str]] = {}
+    for entry in entries:
+        if entry[0] != ".":
+            group = groups[entry.partition("(")[0]] = []
+        group.append(entry)
+    return groups
+
+
+def list_public(root: Path, shown: list[dict]) -> dict[str, list[str]]:
+    """The entries of the public names, by the module from which the reference says to import them.
+
+    A class of the same name in another module stays private, and so does a method that the
+    reference leaves out.
+    """
+    public = defaultdict(dict)
+    for module, file in WHOLLY_PUBLIC.items():
+        public[module] = group_entries(list_entries((root / file).read_text()))
+    # The reference shows the methods of `AsyncNode` once, under `Node`.
+    titles = {each["title"] for each in shown}
+    titles |= {f"Async{each}" for each in titles if each.startswith("Node.")}
+    for each in shown:
+        if not each["path"]:  # a method, which is recorded with its class
+            continue
+        module, _, name = each["path"].rpartition(".")
+        file = root / each["defined_in"].replace(".", "/")
+        file = file / "__init__.py" if file.is_dir() else file.with_suffix(".py")
+        own, *members = group_entries(list_entries(file.read_text()))[name]
+        if each["is_called"]:
+            titles.add(f"{name}.__init__")
+        methods = (x for x in members if name + x.partition("(")[0] in titles)
+        fields = (x for x in members if x.endswith((":", ":=", "~")))
+        public[module][name] = [own, *methods, *fields]
+    return {module: [*chain(*groups.values())] for module, groups in public.items()}
 
 
 def record(commit: str) -> None:
-    """Write the record of a commit. Only this function needs the repository's history."""
+    """Write the record of a release. Only this function needs the repository's history."""
     archive = subprocess.run(["git", "archive", commit], capture_output=True, check=True).stdout
-    lines = []
-    with tarfile.open(fileobj=io.BytesIO(archive)) as files:
-        page = files.extractfile(REFERENCE).read().decode() if REFERENCE in files.getnames() else ""
-        for file in files:
-            parts = file.name.removesuffix(".py").split("/")
-            if not file.name.endswith(".py") or parts[0] not in PACKAGES:
-                continue
-            if parts[-1] == "__main__" or "guest" in parts[:-1]:  # programs, never imported
-                continue
-            module = ".".join(parts).removesuffix(".__init__")
-            entries = list_entries(files.extractfile(file).read().decode())
-            if page and not (entries := [*_keep_public(module, entries, page)]):
-                continue
-            lines.append(" ".join([module, *entries]) + "\n")
-    (FOLDER / f"{commit}.txt").write_text("".join(sorted(lines)))
+    with (
+        tempfile.TemporaryDirectory() as folder,
+        tarfile.open(fileobj=io.BytesIO(archive)) as files,
+    ):
+        root = Path(folder)
+        files.extractall(root, filter="data")
+        shown = subprocess.run(
+            [sys.executable, "-c", ASK_THE_REFERENCE],
+            cwd=root,
+            env={"PYTHONPATH": str(root / "docs")},
+            stdout=subprocess.PIPE,
+            check=True,
+        ).stdout
+        public = list_public(root, json.loads(shown))
+        version = tomllib.loads((root / "pyproject.toml").read_text())["project"]["version"]
+    lines = (" ".join([module, *entries]) + "\n" for module, entries in sorted(public.items()))
+    (FOLDER / f"{version}.txt").write_text("".join(lines))
 
 
 if __name__ == "__main__":

@@ -2,6 +2,7 @@
 
 import dataclasses
 import importlib.util
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -28,6 +29,35 @@ def test_every_recorded_name_and_parameter_is_still_there(commit):
     losses = {each for package in record.PACKAGES for each in compare.list_losses(commit, package)}
     left = [each for explained in LEFT.get(commit, {}).values() for each in explained]
     assert sorted(losses) == sorted(left), "restore the name, or enter it in econode/legacy/"
+
+
+def test_every_release_has_a_record():
+    changelog = (Path(__file__).parents[2] / "CHANGELOG.md").read_text()
+    releases = set(re.findall(r"^## \[(\d[\w.]*)\]", changelog, re.MULTILINE))
+    assert releases - set(COMMITS) == {"0.1.0"}  # recorded by its commit
+
+
+def test_a_name_is_recorded_only_in_the_module_that_the_reference_gives(tmp_path):
+    (tmp_path / "econode").mkdir()
+    sources = {
+        "__init__": "__all__ = ['Pool']",
+        "responses": "",
+        "graphs": "class Job:\n    id: str\n    def wait(self): ...\n    def renew(self): ...",
+        "runtime": "class Job: ...\nclass Pool:\n    def __init__(self, size): ...",
+    }
+    for name, source in sources.items():
+        (tmp_path / "econode" / f"{name}.py").write_text(source)
+    shown = [
+        ("econode.graphs.Job", "econode.graphs", "Job", False),
+        ("", "econode.graphs", "Job.wait", True),
+        ("econode.Pool", "econode.runtime", "Pool", True),
+    ]
+    keys = ("path", "defined_in", "title", "is_called")
+    assert record.list_public(tmp_path, [dict(zip(keys, x, strict=True)) for x in shown]) == {
+        "econode": ["Pool", ".__init__(size)"],
+        "econode.responses": [],
+        "econode.graphs": ["Job", ".wait()", ".id:"],
+    }
 
 
 @pytest.mark.parametrize(
