@@ -113,7 +113,7 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
         from node.commands import tree
 
         return tree.choose_branch(arguments)
-    from node.features.programs.commands import register_exec
+    from node.features.pooling.exec.commands import register_exec
 
     root = make_app("")
     # Without a callback, Typer would make the only command the root.

@@ -1,8 +1,8 @@
 """The declaration of a feature: all that the node must know to run it.
 
-A feature is a folder in `node/features/`, whose `feature.py` defines `FEATURE`. The command line
-must start quickly, so it does not load that module. The folder's `routes.py`, `refusals.py` and
-`commands` are therefore not declared here, but found by their file names.
+A feature is a folder in a group of `node/features/`, whose `feature.py` defines `FEATURE`. The
+command line must start quickly, so it does not load that module. The folder's `routes.py`,
+`refusals.py` and `commands` are therefore not declared here, but found by their file names.
 """
 
 from collections.abc import Awaitable, Callable, Mapping

@@ -77,11 +77,11 @@ class NodeContext:
     """The home, key, links, ledger and workers that all services of a node share."""
 
     outside_address: str | None = None
-    """The multiaddr that the router forwards to this node; `node/features/router/` sets it."""
+    """The multiaddr that the router forwards to this node; the feature `router` sets it."""
     observed_address: str | None = None
     """The outside address of a router that forwards nothing; the same feature sets it."""
     own_machines: frozenset[bytes] = frozenset()
-    """The owner's other machines; `node/features/sharing/` sets them."""
+    """The owner's other machines; `node/features/pooling/sharing/` sets them."""
     lost_machines: frozenset[bytes] = frozenset()
     """Those that were removed, or wait after a restore. No direct work goes there."""
 
@@ -123,7 +123,7 @@ class NodeContext:
         self.partners: dict[str, tuple[bytes, ...]] = {}
         """For each feature's name, the accounts that the feature wants dialled: see `dial`."""
         self.addresses = AddressBook(self.network, self._classify_peer)
-        """The addresses that peers have signed; `node/features/peers/` exchanges them."""
+        """The addresses that peers have signed; `node/features/joining/peers/` exchanges them."""
         self.contacts: dict[bytes, list[KeptContact]] = {}
         """The nodes that this node's invitations to the network named, with their addresses."""
         self.replies: dict[bytes, list[KeptContact]] = {}

@@ -5,8 +5,8 @@ It is kept for programs that still import it. New code uses `CommitteeServices`.
 
 from node.agents.offers import Offers
 from node.committee_services import CommitteeServices
-from node.features.auctions.bid_book import BidBook
-from node.features.tasks.run_reports import RunReports
+from node.features.extras.auctions.bid_book import BidBook
+from node.features.tasks.tasks.run_reports import RunReports
 from node.monitoring.evidence import Docket
 from node.monitoring.metrics import Telemetry
 from node.monitoring.spans import RunTracer, TellRun

@@ -15,11 +15,11 @@ ALWAYS = "tests/test_product.py"
 TEST_FOLDERS = {
     "docs": "docs",
     "econode/pool": "features/pool",
-    "econode/project": "features/programs",
+    "econode/project": "features/exec",
     "node/containers": "containers",
     "node/dashboard": "browser",
     "node/environments": "environments",
-    "node/folders": "features/programs",
+    "node/folders": "features/exec",
     "node/native": "features/native",
     "README.md": "docs",
 }
@@ -63,8 +63,8 @@ def _find_nearest(path, importers, tests):
 def _list_folder(name, tests):
     path = PurePosixPath(name)
     folders = [f"tests/{x}/" for source, x in TEST_FOLDERS.items() if path.is_relative_to(source)]
-    if path.is_relative_to("node/features"):
-        folders.append(f"tests/features/{path.parts[2]}/")
+    if path.is_relative_to("node/features") and len(path.parts) > 4:
+        folders.append(f"tests/features/{path.parts[3]}/")
     if path.parts[0] == "tests" and (path.name == "conftest.py" or path.suffix != ".py"):
         folders.append(f"{path.parent}/")
     return {test for test in tests if test.startswith(tuple(folders))}

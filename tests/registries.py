@@ -11,9 +11,10 @@ _DEFECT = "a seeded defect quotes a line that has changed: update it in "
 REMEDIES: dict[str, dict[str, str]] = {
     "test_tidy.py": {"": "correct the file named above; tests/tidy_rules.py has the rules"},
     "test_import_circles.py": {"no_import_circle": "remove one of the imports named above"},
-    "test_tiers.py": {
-        "declares": 'write TIER = "core" or "extra" in the __init__.py of the feature',
-        "imports_no_extra": "look the service up by its class, or move it into the core",
+    "test_feature_groups.py": {
+        "is_listed": "name the folder in FEATURES or GROUPS, in node/features/__init__.py",
+        "imports_no_extra": "look the service up by its class, or move it out of `extras`",
+        "one_way": "look the service up by its class, or move the feature to a later group",
     },
     "test_suite.py": {
         "each_registry": "update the name in tests/registries.py",

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from econode.machine.package_index import PYTHON
-from node.features.invitations.commands.launchd import render_agent
+from node.features.joining.invitations.commands.launchd import render_agent
 from node.native.interpreters import find_installed
 from tests.features.native.pythons import publish
 

@@ -138,7 +138,7 @@ def test_the_commit_decides_which_long_tests_run():
     [
         ("node/near.py", "unit"),
         ("node/deep.py", "unit"),
-        ("node/features/chat/service.py", "chat"),
+        ("node/features/extras/chat/service.py", "chat"),
         ("node/gone.py", "page"),
         ("tests/helper.py", "chat unit"),
         ("tests/features/conftest.py", "chat"),
@@ -150,7 +150,7 @@ def test_a_change_selects_the_nearest_tests(changed, selected):
     sources = {
         "node/deep.py": "",
         "node/near.py": "import node.deep",
-        "node/features/chat/service.py": "import node.near",
+        "node/features/extras/chat/service.py": "import node.near",
         "tests/helper.py": "",
         "tests/test_unit.py": "from node import near; import tests.helper",
         "tests/test_page.py": "import node.gone; open('guide.md')",

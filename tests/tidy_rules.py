@@ -13,7 +13,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import PurePosixPath
 
-from node.features import FEATURES
+from node.features import FEATURES, GROUPS
 
 Rule = Callable[[PurePosixPath, str], list[str]]
 
@@ -168,12 +168,12 @@ def check_arrows(path: PurePosixPath, text: str) -> list[str]:
 
 def _rank(module: str) -> tuple[int, int] | None:
     """The place of a module of `node`, or of a name in it, in NODE_ORDER; None if it has none."""
-    _, room, inner, part, *_ = [*module.split("."), "", "", ""]
-    if room == "features" and inner in FEATURES:
+    _, room, inner, name, part, *_ = [*module.split("."), "", "", "", ""]
+    if room == "features" and (feature := f"{inner}.{name}") in FEATURES:
         return NODE_ORDER.index(FEATURE_PARTS.get(part, "features.*")), (
-            0 if part in FEATURE_PARTS else FEATURES.index(inner)
+            0 if part in FEATURE_PARTS else FEATURES.index(feature)
         )
-    if room == "features" and part:
+    if room == "features" and name and not (inner in GROUPS and name == "__init__"):
         return None
     found = [name for name in (f"{room}.{inner}", room) if name in NODE_ORDER]
     return (NODE_ORDER.index(found[0]), 0) if found else None

@@ -112,5 +112,5 @@ jobs:
           ip link set lo up
           llama-server --model out/$MODEL --jinja --ctx-size 32768 --port 8080 &
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:8080/health
-          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/features/models tests/features/programs -k codex"
+          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/features/models tests/features/exec -k codex"
           END

@@ -24,10 +24,10 @@ from devnet.sim.rows import compare_rows
 from node.agents.work_receipts import Journal
 from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
 from node.consensus.driver import to_batch
-from node.features.auctions.descriptions import Known, describe, describe_summary
-from node.features.overview.tally import Tally
-from node.features.tasks.descriptions import describe_task
-from node.features.tasks.waits import Waits
+from node.features.extras.auctions.descriptions import Known, describe, describe_summary
+from node.features.pooling.overview.tally import Tally
+from node.features.tasks.tasks.descriptions import describe_task
+from node.features.tasks.tasks.waits import Waits
 from node.ledger.opening import SCHEMA, write_rows
 from node.ledger.rows import CHAIN_START, CommitteeTip, LedgerError, Rows, get_kind
 from node.logger.lines import JsonLines

@@ -50,12 +50,12 @@ rename_parameters(
 
 reorder_parameters("node.commands.backup:restore", "source key votes_are_current home json")
 reorder_parameters(
-    "node.features.tasks.commands.plan:plan",
+    "node.features.tasks.tasks.commands.plan:plan",
     "capability count budget deadline votes voters questions committee home json",
 )
 # An older order: the fifth argument is a committee's name, not a number of votes.
 reorder_parameters(
-    "node.features.tasks.commands.plan:plan",
+    "node.features.tasks.tasks.commands.plan:plan",
     "capability count budget deadline committee home json",
     when=lambda args, _: 4 < len(args) < 8 and str(args[4] or "").strip("0123456789- "),
 )
@@ -65,17 +65,17 @@ reorder_parameters(  # an older order: the second argument is a committee's name
     when=lambda args, _: 1 < len(args) < 5 and args[1] and "12D3KooW" not in args[1],
 )
 reorder_parameters(
-    "node.features.tasks.commands.run:run",
+    "node.features.tasks.tasks.commands.run:run",
     "script arguments data files out fuel budget deadline sealed committee home",
 )
 reorder_parameters(
-    "node.features.tasks.commands.task:submit",
+    "node.features.tasks.tasks.commands.task:submit",
     "context capability graph inputs folder budget deadline wait out force skip funded_by "
     "verification or_judged sealed panel votes voters questions lease grace heartbeat "
     "answer_within audit_ppm mechanism bonus_pool committee home json",
 )
 reorder_parameters(
-    "node.features.tasks.commands.task:submit",
+    "node.features.tasks.tasks.commands.task:submit",
     "capability inputs folder budget deadline wait funded_by verification or_judged panel lease "
     "grace heartbeat answer_within audit_ppm mechanism bonus_pool committee home json",
     when=lambda args, kwargs: isinstance(args[0], str) if args else "context" not in kwargs,
@@ -112,7 +112,9 @@ def _node(
 ) -> None:
     with ExitStack() as files:
         grants = files.enter_context(load("node.grants.book:open_book")(home.grants_path))
-        hooks = files.enter_context(load("node.features.hooks.book:open_hooks")(home.hooks_path))
+        hooks = files.enter_context(
+            load("node.features.extras.hooks.book:open_hooks")(home.hooks_path)
+        )
         today(self, home, config, key, genesis, ledger, vote_log, grants, hooks)
         weakref.finalize(self, files.pop_all().close)
 
@@ -168,12 +170,12 @@ def _card_writer(today: Function, self: Any, node: Any) -> None:
     today(self, node, get_service(node, "offers").costs, node.executor.list_specs)
 
 
-@former_call("node.features.auctions.bidder:Bidder.__init__")
+@former_call("node.features.extras.auctions.bidder:Bidder.__init__")
 def _bidder(today: Function, self: Any, place: Any, secret: bytes) -> None:
     today(self, place, secret, get_service(place, "bids"))
 
 
-@former_call("node.features.crossings.homing:Homing.__init__")
+@former_call("node.features.ledger.crossings.homing:Homing.__init__")
 def _homing(today: Function, self: Any, node: Any) -> None:
     today(self, node, get_service(node, "funder"))
 

@@ -16,11 +16,11 @@ from econode.legacy.services import _API_CLASSES, get_service
 
 NODE = "node.api.node_service:NodeService"
 COMMITTEE = "node.api.committee_service:CommitteeService"
-AUCTIONS = "node.features.auctions.service:AuctionService"
-CROSSINGS = "node.features.crossings.service:CrossingService"
-HISTORY = "node.features.history.service:HistoryService"
-MARKET = "node.features.market.service:MarketService"
-VARIABLES = "node.features.market.variables:VariableService"
+AUCTIONS = "node.features.extras.auctions.service:AuctionService"
+CROSSINGS = "node.features.ledger.crossings.service:CrossingService"
+HISTORY = "node.features.tasks.history.service:HistoryService"
+MARKET = "node.features.extras.market.service:MarketService"
+VARIABLES = "node.features.extras.market.variables:VariableService"
 UPGRADES = "node.services.upgrades:UpgradeService"
 VIEWS = "node.services.views:ViewsService"
 VARIABLE_METHODS = {
@@ -88,7 +88,7 @@ def _get_id(self: Any) -> Any:
 
 @former_method(f"{AUCTIONS}.plan_tasks", "TaskPlanner.plan_tasks")
 def _plan_tasks(self: Any, wanted: Any) -> Any:
-    return load("node.features.tasks.planner:TaskPlanner")(self._place).plan_tasks(wanted)
+    return load("node.features.tasks.tasks.planner:TaskPlanner")(self._place).plan_tasks(wanted)
 
 
 @former_method(f"{COMMITTEE}.order", "node.services.orders.order")
@@ -101,9 +101,9 @@ def _finish(self: Any, ordered: Any) -> Any:
     return load("node.services.orders:finish")(self._place, ordered)
 
 
-@former_method(f"{COMMITTEE}.describe_task", "node.features.tasks.descriptions.describe_task")
+@former_method(f"{COMMITTEE}.describe_task", "node.features.tasks.tasks.descriptions.describe_task")
 def _describe_task(self: Any, row: Any) -> Any:
-    return load("node.features.tasks.descriptions:describe_task")(row, self._waits)
+    return load("node.features.tasks.tasks.descriptions:describe_task")(row, self._waits)
 
 
 # --- methods and functions with other parameters --------------------------------------------------
@@ -118,7 +118,7 @@ def _submit_tasks(
     return today(self, batch(tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, **terms))
 
 
-@former_call("node.features.tasks.specs:make_specs")
+@former_call("node.features.tasks.tasks.specs:make_specs")
 def _make_specs(
     _today: Function, place: Any, tasks: Any, budget: int, duration_ms: int, options: Any = None
 ) -> list[Any]:
@@ -133,7 +133,7 @@ def _make_specs(
         digest = bytes.fromhex(task.input)
         if not store.has(digest):
             remedy = "put the input first (PUT /v1/blobs)"
-            raise load("node.features.tasks.specs:not_found")("blob", task.input, remedy)
+            raise load("node.features.tasks.tasks.specs:not_found")("blob", task.input, remedy)
         spec = load("protocols.economy.operations.operation:TaskSpec")
         terms = options.make_terms(verification)
         specs.append(spec(id_, digest, store.size(digest), budget, duration_ms, terms))
@@ -173,7 +173,7 @@ def _crossings(today: Function, self: Any, place: Any) -> None:
     today(self, place, get_service(place, "funder"))
 
 
-@former_call("node.features.evidence.service:EvidenceService.__init__")
+@former_call("node.features.ledger.evidence.service:EvidenceService.__init__")
 def _evidence(today: Function, self: Any, node: Any, order: Any) -> None:
     today(self, node)
 

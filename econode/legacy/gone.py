@@ -51,7 +51,7 @@ def find_capability(place: Any, name: str, wanted: str | None = None) -> tuple[b
 
     Raises Problem.
     """
-    chosen = load("node.features.tasks.specs:choose_for")(place, name, wanted)
+    chosen = load("node.features.tasks.tasks.specs:choose_for")(place, name, wanted)
     return chosen.id, chosen.verification
 
 

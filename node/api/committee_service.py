@@ -16,21 +16,21 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.committee_services import CommitteeServices
 from node.consensus.account import Ordered
 from node.feature import load_features
-from node.features.calls.outlook import Outlook
-from node.features.crossings.funding import Funder
-from node.features.crossings.service import CrossingService, list_borders
-from node.features.machines.handover import hand_over
-from node.features.models.service import ModelService
-from node.features.offers.offered import list_offered
-from node.features.partners.service import Partners
-from node.features.router.keeper import PortKeeper
-from node.features.router.outside import OutsideWatch
-from node.features.seats.application import Application
-from node.features.seats.book import SeatBook
-from node.features.seats.steward import Steward
-from node.features.seats.views import describe_reliance, list_applicants
-from node.features.sharing.service import Sharing
-from node.features.tasks.service import TaskService
+from node.features.calls.calls.outlook import Outlook
+from node.features.joining.machines.handover import hand_over
+from node.features.joining.router.keeper import PortKeeper
+from node.features.joining.router.outside import OutsideWatch
+from node.features.joining.seats.application import Application
+from node.features.joining.seats.book import SeatBook
+from node.features.joining.seats.steward import Steward
+from node.features.joining.seats.views import describe_reliance, list_applicants
+from node.features.ledger.crossings.funding import Funder
+from node.features.ledger.crossings.service import CrossingService, list_borders
+from node.features.models.models.service import ModelService
+from node.features.pooling.partners.service import Partners
+from node.features.pooling.sharing.service import Sharing
+from node.features.tasks.offers.offered import list_offered
+from node.features.tasks.tasks.service import TaskService
 from node.light.following import Following
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes

@@ -14,13 +14,13 @@ from econode.legacy.services import find_former_api_service
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.committee_service import CommitteeService
 from node.feature import load_features
-from node.features.crossings.funding import Funder
-from node.features.data.service import DataService
-from node.features.evidence.service import EvidenceService
-from node.features.files.service import add_file_keys
-from node.features.growth.service import SpreadService, add_load
-from node.features.invitations.service import InvitationService
-from node.features.offers.service import OfferService
+from node.features.joining.data.service import DataService
+from node.features.joining.invitations.service import InvitationService
+from node.features.ledger.crossings.funding import Funder
+from node.features.ledger.evidence.service import EvidenceService
+from node.features.ledger.growth.service import SpreadService, add_load
+from node.features.tasks.files.service import add_file_keys
+from node.features.tasks.offers.service import OfferService
 from node.grants.book import GrantBook
 from node.ledger.kept_answers import AnswerStore
 from node.light.following import refuse_light

@@ -18,8 +18,10 @@ from node.client.invitations import InvitationClient
 from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
-from node.features.crossings import routes as crossings_routes
-from node.features.crossings.schemas import (
+from node.features.joining.data import routes as data_routes
+from node.features.joining.data import schemas as service_data
+from node.features.ledger.crossings import routes as crossings_routes
+from node.features.ledger.crossings.schemas import (
     Crossing,
     CrossingRequest,
     Crossings,
@@ -29,12 +31,10 @@ from node.features.crossings.schemas import (
     Reopened,
     ReopenRequest,
 )
-from node.features.data import routes as data_routes
-from node.features.data import schemas as service_data
-from node.features.evidence import routes as evidence_routes
-from node.features.evidence.schemas import EvidenceItem, EvidenceList
-from node.features.tasks import routes as tasks_routes
-from node.features.tasks.schemas import TaskLog
+from node.features.ledger.evidence import routes as evidence_routes
+from node.features.ledger.evidence.schemas import EvidenceItem, EvidenceList
+from node.features.tasks.tasks import routes as tasks_routes
+from node.features.tasks.tasks.schemas import TaskLog
 from node.home.folder import Home
 from node.problem import Problem
 from node.routes import core as routes

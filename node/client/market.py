@@ -6,8 +6,8 @@ decides).
 
 from crdt.facts.market import VariableTerms
 from node.client.http import HttpClient
-from node.features.market import routes, schemas
-from node.features.market.anomaly_schemas import Anomalies
+from node.features.extras.market import routes, schemas
+from node.features.extras.market.anomaly_schemas import Anomalies
 
 
 class MarketClient:

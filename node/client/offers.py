@@ -5,7 +5,7 @@ repeated to keep the offer alive.
 """
 
 from node.client.http import HttpClient
-from node.features.offers import routes, schemas
+from node.features.tasks.offers import routes, schemas
 
 
 class OfferClient:

@@ -189,7 +189,7 @@ def _restore_key(
             "give a backup; or --key FILE with either --from ADDRESS or --genesis FILE",
             param_hint="FILE",
         )
-    from node.features.invitations.commands.roles import name_after_machine
+    from node.features.joining.invitations.commands.roles import name_after_machine
     from node.maintenance.restore_key import restore_key
 
     logging.getLogger().addHandler(logging.NullHandler())  # libp2p logs each failed attempt
@@ -251,7 +251,7 @@ def _show_restored(
         )
         hint("repeat any block, pause or `share off` that came after the backup", json)
     if document["unconfirmed"]:
-        from node.features.sharing.unconfirmed import NOTICE
+        from node.features.pooling.sharing.unconfirmed import NOTICE
 
         hint(NOTICE, json)
     _hint_start(json, is_current=votes_are_current)

@@ -6,7 +6,7 @@ from node.commands.asking import confirm
 from node.commands.common import hint, open_home
 from node.commands.partners import reload_sharing
 from node.commands.rights import show_rights
-from node.features.sharing.unconfirmed import list_named_buyers
+from node.features.pooling.sharing.unconfirmed import list_named_buyers
 from node.home.config_file import load_config
 
 _RISK = (

@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from node.commands.common import hint
 from node.commands.home import close_to_group, make_files, put_genesis
-from node.features.invitations.commands.join import enter, read_invitation
-from node.features.invitations.commands.mine import check_mine
+from node.features.joining.invitations.commands.join import enter, read_invitation
+from node.features.joining.invitations.commands.mine import check_mine
 from node.machine.interrupts import begin_service
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ def _found_network(home: "Home", text: str) -> None:
     """
     import trio
 
-    from node.features.invitations.founding import Meeting, read_founders
+    from node.features.joining.invitations.founding import Meeting, read_founders
     from node.home.addresses import is_websocket, list_dialable
     from node.home.config_file import load_config
     from node.problem import Problem

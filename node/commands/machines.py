@@ -13,8 +13,8 @@ from node.commands.accounts import confirm_account, read_claims
 from node.commands.asking import confirm
 from node.commands.common import hint, open_client, render_table, shorten, show
 from node.commands.naming import get_noted_home
-from node.features.machines import routes
-from node.features.machines.schemas import OwnMachine, OwnMachines
+from node.features.joining.machines import routes
+from node.features.joining.machines.schemas import OwnMachine, OwnMachines
 from node.home.known_names import find_account
 from node.home.names import read_names
 from node.problem import Problem

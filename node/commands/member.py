@@ -160,8 +160,8 @@ def admit(
     Example:
       econode member admit 12D3KooWA…
     """
-    from node.features.seats import routes
-    from node.features.seats.schemas import Admission
+    from node.features.joining.seats import routes
+    from node.features.joining.seats.schemas import Admission
 
     with open_client(home) as client:
         membership = client.members()

@@ -21,7 +21,7 @@ from node.commands.common import (
 from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
 from node.commands.reading import read_peer, read_peer_part
-from node.features.tasks.commands.wait_reasons import tell_halt
+from node.features.tasks.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
     from node.schemas.service import ModelNames, OwnTrade, Reliance, Status, Trading
@@ -385,7 +385,7 @@ def _show_peers(home: Path | None, json: bool) -> None:
 
 def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:
     """Print the records of sellers, after forgiving the seller `forgiven`, if any."""
-    from node.features.forecasts import routes
+    from node.features.tasks.forecasts import routes
 
     with open_client(home) as client:
         if forgiven is None:

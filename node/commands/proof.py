@@ -143,7 +143,7 @@ def verify(
     from node.audit.light_files import read_anchor
     from node.audit.proof_files import check_result, verify_document
     from node.audit.proven import Trust
-    from node.features.graphs.receipts import describe_receipt, read_receipt, verify_receipt
+    from node.features.extras.graphs.receipts import describe_receipt, read_receipt, verify_receipt
     from node.home.folder import read_genesis
     from protocols.light import make_anchor
 

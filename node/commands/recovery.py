@@ -23,7 +23,7 @@ from node.commands.common import (
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
-    from node.features.recovery.schemas import Recovery
+    from node.features.ledger.recovery.schemas import Recovery
     from node.maintenance.rejoin import Loss
 
 _SHOWN_MAX = 50
@@ -45,7 +45,7 @@ def resume(
     Example:
       econode ledger resume
     """
-    from node.features.recovery import routes
+    from node.features.ledger.recovery import routes
 
     with open_client(home, committee) as client:
         recovery = client.call(routes.SHOW)
@@ -60,7 +60,7 @@ def resume(
 
 
 def _describe_risk(recovery: "Recovery") -> str:
-    from node.features.recovery.schemas import describe_awaited
+    from node.features.ledger.recovery.schemas import describe_awaited
 
     holders = [describe_awaited(peer) for peer in recovery.awaited]
     holders += [

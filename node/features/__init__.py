@@ -1,70 +1,67 @@
-"""The node's features, such as tasks, auctions and webhooks. Each has a folder with its API routes,
-services and commands.
+"""The node's features, such as `exec`, invitations and webhooks. Each has a folder with its API
+routes, services and commands, inside the folder of its group.
 
-Each folder's `__init__.py` declares its `TIER`. It is "core" if pooling machines, sharing models or
-sharing a memory needs the feature, and else "extra". The core imports no extra: it finds their
-modules by name, and their services by class. CONTRIBUTING.md shows how to add a feature.
+A group's `__init__.py` says what lives there. CONTRIBUTING.md shows how to add a feature.
 """
 
 from importlib import import_module
 from importlib.util import find_spec
 from types import ModuleType
 
+GROUPS = ("joining", "tasks", "calls", "models", "pooling", "memory", "ledger", "extras")
+"""A group may import the groups before it. The schemas and routes of a feature are only
+declarations, which any group may import; and a command may combine features of any groups."""
+
 FEATURES = (
-    "peers",
-    "router",
-    "files",
-    "forecasts",
-    "jobs",
-    "tasks",
-    "offers",
-    "auctions",
-    "market",
-    "actors",
-    "cells",
-    "data",
-    "ask",
-    "evidence",
-    "crossings",
-    "hooks",
-    "seats",
-    "machines",
-    "invitations",
-    "recovery",
-    "history",
-    "polls",
-    "rules",
-    "light",
-    "growth",
-    "graphs",
-    "listings",
-    "calls",
-    "ratings",
-    "models",
-    "functions",
-    "memory",
-    "documents",
-    "meaning",
-    "wishes",
-    "pythons",
-    "names",
-    "sharing",
-    "runs",
-    "programs",
-    "partners",
-    "returns",
-    "successor",
-    "overview",
+    "joining.peers",
+    "joining.router",
+    "tasks.files",
+    "tasks.forecasts",
+    "tasks.jobs",
+    "tasks.tasks",
+    "tasks.offers",
+    "extras.auctions",
+    "extras.market",
+    "extras.actors",
+    "extras.cells",
+    "joining.data",
+    "extras.ask",
+    "ledger.evidence",
+    "ledger.crossings",
+    "extras.hooks",
+    "joining.seats",
+    "joining.machines",
+    "joining.invitations",
+    "ledger.recovery",
+    "tasks.history",
+    "extras.polls",
+    "extras.rules",
+    "extras.light",
+    "ledger.growth",
+    "extras.graphs",
+    "calls.listings",
+    "calls.calls",
+    "calls.ratings",
+    "models.models",
+    "pooling.functions",
+    "memory.memory",
+    "extras.documents",
+    "memory.meaning",
+    "tasks.wishes",
+    "pooling.pythons",
+    "joining.names",
+    "pooling.sharing",
+    "pooling.runs",
+    "pooling.exec",
+    "pooling.partners",
+    "ledger.returns",
+    "ledger.successor",
+    "pooling.overview",
 )
-"""Names of the folders, in the order in which they start. A feature may import earlier ones."""
+"""The features, in the order in which they start. A feature's logic may import earlier ones."""
 
 
 def import_from_features(module: str) -> list[ModuleType]:
     """The module of this name, such as `routes`, of each feature that has one, in order."""
     names = (f"{__name__}.{feature}.{module}" for feature in FEATURES)
     return [import_module(name) for name in names if find_spec(name)]
-
-
-def list_extras() -> list[str]:
-    """The names of the features whose tier is "extra"."""
-    return [name for name in FEATURES if import_module(f"{__name__}.{name}").TIER == "extra"]

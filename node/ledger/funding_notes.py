@@ -9,7 +9,7 @@ import msgspec
 
 from identity import schema
 from identity.schema import U63, CommitteeId, Digest, TimeMs
-from node.features.crossings.schemas import Stage
+from node.features.ledger.crossings.schemas import Stage
 from protocols.economy.operations.operation import ITEMS_MAX, OPERATION_BYTES_MAX, TaskSpec
 
 STAGES: tuple[Stage, ...] = get_args(Stage)

@@ -135,7 +135,7 @@ CREATE TABLE evidence (
     seen_ms INTEGER NOT NULL
 ) STRICT;
 
--- Tasks that this node pays with credits from another committee: see node/features/crossings/funding.py. The node's own
+-- Tasks that this node pays with credits from another committee: see node/features/ledger/crossings/funding.py. The node's own
 -- notes, which nobody else believes.
 CREATE TABLE fundings (
     id BLOB NOT NULL PRIMARY KEY,

@@ -21,7 +21,7 @@ from typing import Literal
 import msgspec
 
 from identity.errors import EconodeError
-from node.features.recovery.record import read_record
+from node.features.ledger.recovery.record import read_record
 from node.home.addresses import check_address
 from node.home.config import Config
 from node.home.config_file import list_missing, load_config

@@ -18,7 +18,7 @@ from crdt.facts import Fact, Paid, PaidAll, decode_fact
 from identity import envelope
 from identity.keys import compute_peer_id
 from node.consensus.vote_log import mark_restored
-from node.features.recovery.record import Source, Split, read_record, write_record
+from node.features.ledger.recovery.record import Source, Split, read_record, write_record
 from node.home.folder import Home
 from node.ledger.migrations import connect_readonly, copy_database
 from node.ledger.opening import STALE_TABLE

@@ -3,7 +3,7 @@
 The backup lacks any votes that a member signed after it. So the vote log is marked as restored, and
 the member signs nothing until a quorum has moved beyond every log position that it may have voted
 on (`protocols/pbft/memory.py`). A committee's only member instead waits until the nodes that it
-trades with have sent it the missing batches (`node/features/recovery/`). See
+trades with have sent it the missing batches (`node/features/ledger/recovery/`). See
 docs/adr/0020-backup-and-restore.md.
 """
 
@@ -24,10 +24,10 @@ from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
 from node.consensus.vote_log import mark_restored
 from node.features import import_from_features
-from node.features.machines.file import end_joining
-from node.features.recovery.record import read_record, write_record
-from node.features.seats.file import FILE as SEATS_FILE
-from node.features.sharing.unconfirmed import mark_unconfirmed
+from node.features.joining.machines.file import end_joining
+from node.features.joining.seats.file import FILE as SEATS_FILE
+from node.features.ledger.recovery.record import read_record, write_record
+from node.features.pooling.sharing.unconfirmed import mark_unconfirmed
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA

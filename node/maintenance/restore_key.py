@@ -11,7 +11,7 @@ import trio
 
 from identity.keys import compute_peer_id, parse_peer_id
 from node.consensus.vote_log import VoteLog, mark_restored
-from node.features.recovery.genesis import fetch_genesis
+from node.features.ledger.recovery.genesis import fetch_genesis
 from node.home.addresses import check_dialable, parse_identity
 from node.home.config_file import render_config
 from node.home.folder import Home, read_genesis

@@ -2,7 +2,7 @@
 
 Between calls the process is stopped. Everything that it writes is treated as hostile. The node
 sends several calls in one request over a pipe, and reads one reply for each (`child.py` has the
-format). `process.py` confines the process by Landlock; the feature `programs` uses a container.
+format). `process.py` confines the process by Landlock; the feature `exec` uses a container.
 """
 
 import io

@@ -8,7 +8,7 @@ missed. Only accounts that hold credits have logs here, so strangers cannot fill
 A node that lost its ledger must not begin its log anew: that would be a fork, and freeze it. So
 nothing is written before f+1 members have shown how much of this node's log they hold, and the
 entries that this node lacks have been fetched from them. A restored node that has no other members
-to ask is held back by `node/features/recovery/` instead. If the log forks all the same, the node
+to ask is held back by the feature `recovery` instead. If the log forks all the same, the node
 begins a new one (`crdt/own_log.py`).
 """
 

@@ -6,8 +6,8 @@ import pytest
 
 from crdt.items import Data
 from identity.keys import PrivateKey
-from node.features.wishes import board
-from node.features.wishes.wisher import Wisher
+from node.features.tasks.wishes import board
+from node.features.tasks.wishes.wisher import Wisher
 from node.problem import Problem
 from protocols.agents.wishes import (
     LIFE_MS_MAX,

@@ -7,7 +7,7 @@ import pytest
 
 from crdt import facts
 from crdt.moves import Move
-from node.features.market.anomaly_rules import RULES
+from node.features.extras.market.anomaly_rules import RULES
 from protocols.anomalies import watch
 from protocols.anomalies.watch import Watch, count_owned
 

@@ -21,16 +21,16 @@ from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
 from node.api.server import Api, bind
-from node.features.auctions.service import AuctionService
-from node.features.cells.service import CellService
-from node.features.data.service import DataService
-from node.features.history.service import HistoryService
-from node.features.hooks.book import HookBook
-from node.features.jobs.service import Jobs
-from node.features.market.service import MarketService
-from node.features.market.variables import VariableService
-from node.features.tasks.planner import TaskPlanner
-from node.features.tasks.schemas import TaskLog
+from node.features.extras.auctions.service import AuctionService
+from node.features.extras.cells.service import CellService
+from node.features.extras.hooks.book import HookBook
+from node.features.extras.market.service import MarketService
+from node.features.extras.market.variables import VariableService
+from node.features.joining.data.service import DataService
+from node.features.tasks.history.service import HistoryService
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.tasks.planner import TaskPlanner
+from node.features.tasks.tasks.schemas import TaskLog
 from node.grants.book import GrantBook
 from node.home.config import Config
 from node.home.config_file import load_config

@@ -1,6 +1,6 @@
 """Files of a node that keep nothing."""
 
-from node.features.hooks.records import Target
+from node.features.extras.hooks.records import Target
 from node.grants.records import Grant, Hold
 from node.grants.store import Changes
 

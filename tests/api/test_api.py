@@ -23,13 +23,13 @@ from identity import keys
 from node.api.committee_service import CommitteeService
 from node.api.node_service import NodeService
 from node.api.server import HEADER_BYTES_MAX, STREAMS_MAX, bind
-from node.features.auctions.service import AuctionService
-from node.features.crossings.service import CrossingService
-from node.features.evidence.service import EvidenceService
-from node.features.history.service import HistoryService
-from node.features.market.service import MarketService
-from node.features.market.variables import VariableService
-from node.features.tasks.service import TaskService
+from node.features.extras.auctions.service import AuctionService
+from node.features.extras.market.service import MarketService
+from node.features.extras.market.variables import VariableService
+from node.features.ledger.crossings.service import CrossingService
+from node.features.ledger.evidence.service import EvidenceService
+from node.features.tasks.history.service import HistoryService
+from node.features.tasks.tasks.service import TaskService
 from node.problem import TYPE_PREFIX, Problem
 from node.routes.route import JSON_BYTES_MAX
 from node.schemas import service
@@ -329,7 +329,7 @@ async def test_a_port_in_use_is_named(nursery, served):
 
 def _read_sources():
     folder = Path(node.api.__file__).parent
-    paths = [*folder.rglob("*.py"), *folder.parent.glob("features/*/handlers.py")]
+    paths = [*folder.rglob("*.py"), *folder.parent.glob("features/*/*/handlers.py")]
     return "".join(path.read_text() for path in paths)
 
 

@@ -15,7 +15,7 @@ from schemathesis import GenerationMode
 from schemathesis.specs.openapi import checks
 
 from node.api.server import describe_api
-from node.features.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config import Capability
 from tests.system.network import Network, wait_until
 

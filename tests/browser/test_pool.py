@@ -17,7 +17,7 @@ from tests.browser.conftest import require_browser
 from tests.browser.pages import PHONE, VIEWS, go, read_figure, shoot, show
 from tests.browser.test_usable import CONTRAST, NAMELESS
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.programs.test_on_nodes import User
+from tests.features.exec.test_on_nodes import User
 from tests.system.network import wait_until
 
 TRAINING = r"printf '<b>epoch %s\n' 1 2; sleep 999"

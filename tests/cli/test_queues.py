@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from econode.formats.commands.queue_messages import QueueEntry
 from econode.schemas.commands import MachineQueue, QueuedJob, Queues
 from node.commands import asking, draining
-from node.features.programs.routes import DRAIN
-from node.features.runs import selling
+from node.features.pooling.exec.routes import DRAIN
+from node.features.pooling.runs import selling
 from node.problem import Problem
 from node.work.executor import Executor, Limits
 from tests.cli.test_short_status import make

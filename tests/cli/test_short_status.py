@@ -12,9 +12,9 @@ from econode.schemas.commands import MachineQueue, Queues
 from econode.schemas.jobs import JobPage, JobShown
 from node.commands import network
 from node.commands.prepaid import list_call_rows
-from node.features.partners.routes import POOL
-from node.features.partners.schemas import Pool, PoolMachine
-from node.features.programs.routes import QUEUES
+from node.features.pooling.exec.routes import QUEUES
+from node.features.pooling.partners.routes import POOL
+from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.problem import Problem
 from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 

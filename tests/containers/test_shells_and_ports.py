@@ -13,7 +13,7 @@ from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.script import PROXY_PORT
 from node.containers.shells import configure_terminal
-from node.features.runs.stream_ends import StreamEnd
+from node.features.pooling.runs.stream_ends import StreamEnd
 from tests.containers import test_walls as walls
 from tests.containers.running import make_spec, python, shell, start
 

@@ -12,7 +12,7 @@ from devnet.vectors.village import RUNNING
 from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity import cbor
 from identity.sealing import BOX_BYTES
-from node.features.graphs.service import GraphService
+from node.features.extras.graphs.service import GraphService
 from node.problem import Problem
 from protocols.economy.operations.operation import Operation, Transfer
 from protocols.economy.operations.tabs import FundTab

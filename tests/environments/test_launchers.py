@@ -1,4 +1,4 @@
-"""A launcher prepares its environment at home. The real uv is tried in features/programs."""
+"""A launcher prepares its environment at home. The real uv is tried in features/exec."""
 
 import json
 import os
@@ -11,7 +11,7 @@ from econode.environments.launchers import resolve
 from econode.environments.program_packages import suggest_option
 from econode.environments.uv_stand_in import SCRIPT
 from econode.project.file_kinds import FileKind, _classify_name
-from node.features.programs.commands.inputs import fill_placeholders
+from node.features.pooling.exec.commands.inputs import fill_placeholders
 from node.problem import Problem
 
 TASKS = [

@@ -56,7 +56,7 @@ def copy_with_pulse(root: Path) -> None:
 
 def test_a_feature_is_a_folder_a_client_module_and_two_lines():
     assert {str(PurePosixPath(path).parent) for path in FILES} == {
-        "node/features/pulse",
+        "node/features/extras/pulse",
         "econode/client",
     }
     assert [path for path in FILES if path.startswith("econode/")] == ["econode/client/pulse.py"]
@@ -65,7 +65,7 @@ def test_a_feature_is_a_folder_a_client_module_and_two_lines():
 
 @pytest.mark.parametrize("path", FILES)
 def test_its_files_keep_the_rules(path, monkeypatch):
-    monkeypatch.setattr(tidy_rules, "FEATURES", (*tidy_rules.FEATURES, "pulse"))
+    monkeypatch.setattr(tidy_rules, "FEATURES", (*tidy_rules.FEATURES, "extras.pulse"))
     for rule in tidy_rules.PYTHON_RULES:
         assert rule(PurePosixPath(path), FILES[path]) == []
 

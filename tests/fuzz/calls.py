@@ -15,18 +15,18 @@ from econode.client.transport import finish
 from econode.formats import compression
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.calls.exchanges import Paid, Unpaid
-from node.features.calls.orders import Receipt
-from node.features.calls.record_file import decode_record
-from node.features.calls.sold_ceiling import SoldCeiling
-from node.features.calls.wares import Work
-from node.features.models.forwarding import drop_unknown, make_request
-from node.features.models.message_events import MessageEvents
-from node.features.models.message_requests import translate_message
-from node.features.models.response_events import ResponseEvents
-from node.features.models.response_requests import translate_request
-from node.features.models.server_errors import read_rejection
-from node.features.models.usage import build_report
+from node.features.calls.calls.exchanges import Paid, Unpaid
+from node.features.calls.calls.orders import Receipt
+from node.features.calls.calls.record_file import decode_record
+from node.features.calls.calls.sold_ceiling import SoldCeiling
+from node.features.calls.calls.wares import Work
+from node.features.models.models.forwarding import drop_unknown, make_request
+from node.features.models.models.message_events import MessageEvents
+from node.features.models.models.message_requests import translate_message
+from node.features.models.models.response_events import ResponseEvents
+from node.features.models.models.response_requests import translate_request
+from node.features.models.models.server_errors import read_rejection
+from node.features.models.models.usage import build_report
 from protocols.calls import messages
 from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing

@@ -10,7 +10,7 @@ from devnet.vectors.commands import CASES
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
-from node.features.programs.archives import UploadedFolder, write_archive
+from node.features.pooling.exec.archives import UploadedFolder, write_archive
 from protocols.runs.series import list_busy_cores
 
 

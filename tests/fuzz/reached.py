@@ -19,8 +19,11 @@ DECODERS = {
 """What turns bytes into values. `ParseFromString` counts, too, whoever has it."""
 READERS = (
     *("identity", "crdt", "protocols", "node/consensus", "node/links"),
-    *("node/features/invitations/claim.py", "node/features/invitations/founding.py"),
-    "node/features/invitations/genesis.py",
+    *(
+        "node/features/joining/invitations/claim.py",
+        "node/features/joining/invitations/founding.py",
+    ),
+    "node/features/joining/invitations/genesis.py",
     *("node/nearby", "node/replication", "node/monitoring/evidence.py"),
 )
 """Where the bytes of peers go."""

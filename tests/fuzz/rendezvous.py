@@ -4,7 +4,7 @@ from aioice import stun
 
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.router.stun import parse_response
+from node.features.joining.router.stun import parse_response
 from node.links.observed import classify_nat
 from protocols import rendezvous
 

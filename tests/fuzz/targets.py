@@ -47,9 +47,9 @@ from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
-from node.features.calls.wares import CallFailed
-from node.features.invitations.founding import BOND, FREE, read_founder
-from node.features.tasks.logs import decode_report_text
+from node.features.calls.calls.wares import CallFailed
+from node.features.joining.invitations.founding import BOND, FREE, read_founder
+from node.features.tasks.tasks.logs import decode_report_text
 from node.links.framing import FrameSplitter, FrameViolation
 from node.links.yamux import YamuxViolation
 from node.problem import Problem

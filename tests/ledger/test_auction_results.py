@@ -11,7 +11,7 @@ from crdt.facts import AuctionEnded
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from identity.errors import EconodeError
 from node.audit.verify import verify_ledger
-from node.features.auctions.certificates import make_result_file
+from node.features.extras.auctions.certificates import make_result_file
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch
 from node.problem import Problem

@@ -23,8 +23,8 @@ from node.client.unanswered import Unanswered
 from node.commands import backup as commands
 from node.consensus.vote_log import VoteLog
 from node.feature import load_features
-from node.features.actors.store import ActorStore
-from node.features.hooks.store import HookStore
+from node.features.extras.actors.store import ActorStore
+from node.features.extras.hooks.store import HookStore
 from node.grants.store import GrantStore
 from node.home.config_file import render_config
 from node.home.folder import Home

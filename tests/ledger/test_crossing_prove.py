@@ -8,7 +8,7 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts import BorderRenewed, Imported
-from node.features.crossings.prove import prove_import, prove_renewal
+from node.features.ledger.crossings.prove import prove_import, prove_renewal
 from node.ledger.ledger import ExecutedBatch, Ledger
 from protocols.economy.operations.operation import (
     IMPORT_EPOCHS_MAX,

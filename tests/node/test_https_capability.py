@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
-from node.features.hooks.post import NotTaken, Post
+from node.features.extras.hooks.post import NotTaken, Post
 from node.home.capability import CapabilitySpec
 from node.schemas.events import LogEvent, Start
 from node.schemas.log import Gap

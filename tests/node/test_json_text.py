@@ -10,8 +10,8 @@ from hypothesis import strategies as st
 from econode.text.json_text import can_be_seen, escape_json, escape_json_bytes
 from node.api import bodies
 from node.client import http
-from node.features.invitations.file import read_file
-from node.features.invitations.founding import Founder
+from node.features.joining.invitations.file import read_file
+from node.features.joining.invitations.founding import Founder
 from node.home.folder import Home
 from node.problem import Problem
 

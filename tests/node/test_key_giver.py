@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import trio.testing
 
 from crdt.facts import Awarded
-from node.features.tasks import key_giver
+from node.features.tasks.tasks import key_giver
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.tasks import TaskKey
 from tests.economy.town import Town

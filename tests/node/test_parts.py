@@ -40,9 +40,9 @@ async def test_a_failed_ledger_or_a_vital_part_ends_all(start, error):
 @pytest.mark.networks
 def test_a_member_goes_on_without_its_features(tmp_path):
     (tmp_path / "sitecustomize.py").write_text(
-        "from node.features.auctions.collector import Collector\n"
-        "from node.features.graphs.walker import Walker\n"
-        "from node.features.hooks.book import HookBook\n"
+        "from node.features.extras.auctions.collector import Collector\n"
+        "from node.features.extras.graphs.walker import Walker\n"
+        "from node.features.extras.hooks.book import HookBook\n"
         "async def fail(*_): raise KeyError('seeded')\n"
         "Collector.run = Walker.run = HookBook.run = fail\n"
     )

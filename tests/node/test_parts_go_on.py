@@ -9,9 +9,9 @@ from msgspec.structs import replace
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.consensus.account import Ordered
-from node.features.auctions.collector import Collector
-from node.features.crossings.funding import Funder
-from node.features.graphs.walker import Walker
+from node.features.extras.auctions.collector import Collector
+from node.features.extras.graphs.walker import Walker
+from node.features.ledger.crossings.funding import Funder
 from node.ledger.funding_notes import Funding
 from node.ledger.rows import LedgerError, LedgerFull
 from node.ledger.troubles import Troubles

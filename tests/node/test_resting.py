@@ -10,7 +10,7 @@ import trio
 from libp2p.peer.id import ID
 from trio.testing import memory_stream_pair
 
-from node.features.recovery.waiting import WAIT_MS_MIN
+from node.features.ledger.recovery.waiting import WAIT_MS_MIN
 from node.links import yamux
 from node.links.activity import IDLE_AFTER_SECONDS
 from node.links.link import RETRY_SECONDS_MAX

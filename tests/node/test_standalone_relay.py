@@ -8,7 +8,7 @@ from linking import LOOPBACK, NETWORK, exchange, make, running
 
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.peers.relays import RelayChoice
+from node.features.joining.peers.relays import RelayChoice
 from node.links.host import DialError
 from node.links.relay import RelayLimits
 from node.links.relay_accounts import LISTED_ACCOUNTS_MAX, AccountList

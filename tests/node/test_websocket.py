@@ -16,7 +16,7 @@ from multiaddr import Multiaddr
 
 from devnet.manifest import choose_ports
 from econode.text.quantities import Unclear
-from node.features.invitations.founding import read_founders
+from node.features.joining.invitations.founding import read_founders
 from node.home.addresses import check_dialable, parse_websocket
 from node.home.config_file import load_config
 from node.links import accounts, host, websocket

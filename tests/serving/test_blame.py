@@ -17,7 +17,7 @@ from econode.errors import Error
 from econode.selling.calling import classify_exit, make_rejection_code
 from econode.selling.serving import Host
 from econode.selling.workers import Workers
-from node.features.offers.commands.program import _open_services
+from node.features.tasks.offers.commands.program import _open_services
 from node.home.capability import CapabilitySpec
 from node.work.executor import Completed, Executor, Limits, Reason
 from node.work.health import FAILURES_MAX

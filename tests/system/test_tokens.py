@@ -12,7 +12,7 @@ import pytest
 import trio
 
 import econode
-from node.features.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from node.problem import Problem

@@ -15,7 +15,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.sites import Site
 from econode.node import Node
-from node.features.seats.steward import POLL_SECONDS
+from node.features.joining.seats.steward import POLL_SECONDS
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 

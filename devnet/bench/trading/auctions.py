@@ -25,7 +25,7 @@ from devnet.manifest import choose_addresses
 from devnet.processes import run_homes
 from identity.keys import PrivateKey
 from node.client.client import NodeClient, connect
-from node.features.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.folder import Home
 from node.problem import Problem
 from protocols.genesis import Parameters

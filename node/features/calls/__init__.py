@@ -1,12 +1,8 @@
-"""Calls that go straight to a seller, without a task, and are paid from a tab.
+"""Direct work: calls that go straight to a seller, and are paid from a tab without a task.
 
-A tab is a payment channel: the buyer puts credits (the cover) in escrow for one seller, and signs a
-running total after each call.
+Sellers publish their prices by `listings`, buyers their experience by `ratings`. The feature
+`calls` chooses a seller, carries the messages and keeps the tab. Commands, the Executor's functions
+and language models are all sold through it.
 
-On the buying node, `service` passes a call to `buyer`, which chooses a seller from the quotes in
-`market` and sends the call in a session (`deals`) over `wire`. On the selling node, `seller` runs
-it with one of its `wares` and sends a bill. Both store the signed total in `totals`, and `claims`
-submits it to the committee for payment.
+These features may import the groups `joining` and `tasks`.
 """
-
-TIER = "core"

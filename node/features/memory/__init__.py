@@ -1,12 +1,7 @@
-"""Shared memory: signed notes in spaces that several owners share, and that each searches locally.
+"""Shared memory: signed notes that several owners replicate, and that each searches locally.
 
-A space is a set of notes with a roster of members. Each author appends entries to signed logs; an
-entry lists notes by digest, and their bodies (the contents) are stored apart, so that they can be
-erased.
+The feature `memory` stores, exchanges and indexes the notes. `meaning` adds search by an embedding
+model.
 
-Entries come from this node (`writer`) or from peers (`exchange`), and are stored by `logs`. `fold`
-derives which notes are live, and `index` indexes their words. `finder` answers reads and searches,
-which `ranking` orders.
+These features may import every group except `ledger` and `extras`.
 """
-
-TIER = "core"

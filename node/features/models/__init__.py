@@ -1,10 +1,7 @@
-"""Language models: sells those of an OpenAI-compatible server, and buys them through OpenAI's and
-Anthropic's APIs.
+"""Shared language models, which are sold as direct calls and billed by tokens.
 
-On the buying node, `handlers` translates a request into the chat form, `service` sends it to a
-seller through the feature `calls`, and the answer is converted back into the client's API. On the
-selling node, `shelf` holds the offers, `forwarding` filters the request, `upstream` passes it to
-the model server, and `reading` relays the answer and counts its tokens.
+The one feature here serves OpenAI's and Anthropic's APIs to buyers, and forwards their requests to
+the model server of a seller.
+
+It may import the groups `joining`, `tasks` and `calls`.
 """
-
-TIER = "core"

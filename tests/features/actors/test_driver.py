@@ -7,8 +7,8 @@ import pytest
 import trio
 import trio.testing
 
-from node.features.actors import driver
-from node.features.actors.store import ActorStore
+from node.features.extras.actors import driver
+from node.features.extras.actors.store import ActorStore
 from node.home.config import Config
 from node.machine.sync_time import SyncTime
 from protocols.actors.deployment import Deployment

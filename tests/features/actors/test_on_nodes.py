@@ -11,7 +11,7 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 import econode
-from node.features.actors.schemas import ActorOrder
+from node.features.extras.actors.schemas import ActorOrder
 from node.problem import Problem
 from tests.system.network import ROOT, Network, wait_until
 

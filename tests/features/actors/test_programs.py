@@ -10,7 +10,7 @@ import msgspec
 import pytest
 
 from econode.formats.actor_values import find_dropped_field
-from node.features.actors.programs import ClassProgram, Mistake, Turn, run_message
+from node.features.extras.actors.programs import ClassProgram, Mistake, Turn, run_message
 from protocols.actors.deployment import ActorAddress, compute_id
 from protocols.actors.records import Arguments, Message, Program, Run
 from tests.features.actors.one_host import GUEST, OWNER

@@ -3,8 +3,8 @@
 import msgspec
 import trio
 
-from node.features.actors import runner
-from node.features.actors.runner import Job, Runner
+from node.features.extras.actors import runner
+from node.features.extras.actors.runner import Job, Runner
 from node.work.executor import Limits
 from protocols.actors.deployment import ActorAddress
 from protocols.actors.records import Message, Program, Run

@@ -1,6 +1,6 @@
 """Entries wait only for hosts that a majority does not need, and none is lost or overtaken."""
 
-from node.features.actors.spares import Spares
+from node.features.extras.actors.spares import Spares
 from protocols.actors.messages import GroupBeat, GroupEntry, GroupHead, GroupPropose, GroupStored
 
 GROUP, HOSTS = b"group", (b"me", b"a", b"b", b"c", b"d")

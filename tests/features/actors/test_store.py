@@ -7,7 +7,7 @@ from random import Random
 import pytest
 
 from devnet.sim.actors.store import MemoryStore
-from node.features.actors.store import _TABLES, ActorStore
+from node.features.extras.actors.store import _TABLES, ActorStore
 from node.machine.database import open_private
 from protocols.actors.messages import GroupRow
 from protocols.actors.step import Standing
@@ -21,7 +21,7 @@ def look(store, group, moment):
 @pytest.mark.parametrize("looks_every", [1, 23])  # looking empties the journal
 @pytest.mark.parametrize("room", [600, 1 << 16])
 def test_the_file_and_the_model_agree(tmp_path, monkeypatch, looks_every, room):
-    monkeypatch.setattr("node.features.actors.store.RECENT_BYTES_MAX", room)
+    monkeypatch.setattr("node.features.extras.actors.store.RECENT_BYTES_MAX", room)
     path, draw = tmp_path / "actors.sqlite3", Random(1)
     real, model = ActorStore(path), MemoryStore()
     assert (real.list_standings(), path.exists()) == ({}, False)

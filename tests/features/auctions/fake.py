@@ -17,8 +17,13 @@ from crdt.facts.auctions import (
     Lot,
 )
 from identity.keys import parse_peer_id
-from node.features.auctions import schemas
-from node.features.auctions.descriptions import Known, describe, describe_summary, parse_bundles
+from node.features.extras.auctions import schemas
+from node.features.extras.auctions.descriptions import (
+    Known,
+    describe,
+    describe_summary,
+    parse_bundles,
+)
 from node.problem import Problem, not_found
 
 BIDDER = bytes.fromhex("3b6a27bcceb6a42d62a3a8d02a6f0d73653215771de243a63ac048a18b59da29")

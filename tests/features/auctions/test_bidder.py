@@ -8,8 +8,8 @@ import trio
 from crdt.facts import Rejected
 from node.agents.departure import depart
 from node.consensus.account import Ordered
-from node.features.auctions.bid_book import BidBook
-from node.features.auctions.bidder import Bidder
+from node.features.extras.auctions.bid_book import BidBook
+from node.features.extras.auctions.bidder import Bidder
 from node.home.config import Config
 from node.home.config_trade import Want
 from node.ledger.rows import LedgerFull

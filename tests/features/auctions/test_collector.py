@@ -6,7 +6,7 @@ import pytest
 
 from crdt.facts import Delivered
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.auctions.collector import fetch_delivery
+from node.features.extras.auctions.collector import fetch_delivery
 from node.problem import Problem
 from node.replication.blobs import BlobUnavailable
 

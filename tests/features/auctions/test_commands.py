@@ -5,8 +5,8 @@ import json
 import pytest
 import typer
 
-from node.features.auctions.commands.lots import parse_lots
-from node.features.auctions.commands.watch import fit
+from node.features.extras.auctions.commands.lots import parse_lots
+from node.features.extras.auctions.commands.watch import fit
 
 SELL = ("auction", "open", "vickrey", "--sell", "--cap", 100)
 

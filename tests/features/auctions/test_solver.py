@@ -8,7 +8,7 @@ import trio.testing
 
 from crdt.facts import AuctionBegan, AuctionEnded, SolutionAwaited, SolutionSubmitted
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
-from node.features.auctions.solver import Solver
+from node.features.extras.auctions.solver import Solver
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.auction.verify import verify_auction
 from protocols.economy.operations.auctions import CommitAuctionBid, OpenAuction, RevealAuctionBid

@@ -6,9 +6,9 @@ import pytest
 
 from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid, Lot
 from devnet.bench.cats.families import generate
-from node.features.auctions import cp_sat
-from node.features.auctions.solver_job import Job, run
-from node.features.auctions.solver_process import SolverFailed, solve_apart
+from node.features.extras.auctions import cp_sat
+from node.features.extras.auctions.solver_job import Job, run
+from node.features.extras.auctions.solver_process import SolverFailed, solve_apart
 from protocols.auction.clearing import Contest, Outcome, clear
 from protocols.auction.combinatorial import canonical
 from protocols.auction.combinatorial.bids import list_bits

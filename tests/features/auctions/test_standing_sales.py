@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock, MagicMock
 
 import pytest
 
-from node.features.auctions import standing_sales
+from node.features.extras.auctions import standing_sales
 
 
 async def test_a_failed_write_costs_one_sale(tmp_path, monkeypatch):

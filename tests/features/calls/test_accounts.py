@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from node.features.calls.totals import TotalFile
+from node.features.calls.calls.totals import TotalFile
 from protocols.calls import routing
 from protocols.calls.buying import Tab
 from protocols.calls.metering import BRACKETS_MAX, FRAME_TOKENS, TokenMeter, join_request

@@ -6,9 +6,9 @@ import trio.testing
 from msgspec.structs import replace
 
 from identity import schema
-from node.features.calls import deals
-from node.features.calls.buyer import Buyer
-from node.features.calls.wares import CallFailed
+from node.features.calls.calls import deals
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.wares import CallFailed
 from node.home.config import Calls, Config
 from node.problem import Problem
 from protocols.calls import messages

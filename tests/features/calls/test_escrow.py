@@ -3,7 +3,7 @@
 import trio
 
 from crdt.facts.tabs import TabClaimed, TabClosed
-from node.features.calls.claims import CLAIM_SECONDS, Claims
+from node.features.calls.calls.claims import CLAIM_SECONDS, Claims
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.tabs import PURPOSE, Terms, read_cover
 from protocols.economy.operations.cells import Prepay

@@ -4,8 +4,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from node.features.calls import reserves
-from node.features.calls.reserves import RECENT_MS, Reserves
+from node.features.calls.calls import reserves
+from node.features.calls.calls.reserves import RECENT_MS, Reserves
 from node.home.config import Calls, Config
 from node.problem import Problem
 from node.schemas.service import Trading

@@ -4,8 +4,8 @@ import pytest
 import trio
 import trio.testing
 
-from node.features.calls import debts, seller
-from node.features.calls.totals import TotalFile
+from node.features.calls.calls import debts, seller
+from node.features.calls.calls.totals import TotalFile
 from node.services import orders
 from protocols.calls.metering import TokenMeter
 from protocols.calls.rates import MICRO, round_up

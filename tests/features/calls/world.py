@@ -16,15 +16,15 @@ from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.consensus.account import Ordered
-from node.features.calls.buyer import Buyer
-from node.features.calls.claims import Claims
-from node.features.calls.debts import Debts
-from node.features.calls.orders import Order
-from node.features.calls.seller import Seller
-from node.features.calls.totals import Totals
-from node.features.calls.wares import StoredWare, Wares
-from node.features.calls.wire import Wire
-from node.features.jobs.service import Jobs
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.claims import Claims
+from node.features.calls.calls.debts import Debts
+from node.features.calls.calls.orders import Order
+from node.features.calls.calls.seller import Seller
+from node.features.calls.calls.totals import Totals
+from node.features.calls.calls.wares import StoredWare, Wares
+from node.features.calls.calls.wire import Wire
+from node.features.tasks.jobs.service import Jobs
 from node.home.config import Config
 from node.problem import Problem
 from node.schemas.service import Trading

@@ -6,7 +6,7 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.features.cells import schemas
+from node.features.extras.cells import schemas
 from node.schemas.facts import describe_fact
 from node.schemas.refusals import explain_reason
 from node.schemas.service import Executed

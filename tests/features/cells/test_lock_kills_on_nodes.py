@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 import typer
 
-from node.features.cells.commands.lock import LOST, lock
+from node.features.extras.cells.commands.lock import LOST, lock
 from tests.features.cells.test_recipes_on_nodes import occupy, on_all, read_fences
 from tests.system.network import run_alone, wait_until
 

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 import econode
-from node.features.cells.commands.lock import LOST
+from node.features.extras.cells.commands.lock import LOST
 from tests.features.cells.test_lock_kills_on_nodes import lives
 from tests.system.network import make_environment, run_alone, wait_until
 

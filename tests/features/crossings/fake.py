@@ -1,6 +1,6 @@
 """Credits of the fake node between committees: it has one only."""
 
-from node.features.crossings.schemas import (
+from node.features.ledger.crossings.schemas import (
     Crossing,
     CrossingRequest,
     Crossings,

@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 
 from crdt.facts import Exported, encode_fact
-from node.features.crossings.carrier import EXPORTS_MAX, list_exports
+from node.features.ledger.crossings.carrier import EXPORTS_MAX, list_exports
 
 HERE, THERE, ELSEWHERE = (bytes([n]) * 16 for n in (1, 2, 3))
 ACCOUNT = bytes(32)

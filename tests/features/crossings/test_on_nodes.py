@@ -12,7 +12,7 @@ from devnet.ledger_files import read_history
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.crossings.schemas import Stage
+from node.features.ledger.crossings.schemas import Stage
 from node.home.config import Capability
 from node.ledger.funding_notes import STAGES
 from node.problem import Problem

@@ -10,9 +10,9 @@ from crdt import directory
 from crdt.directory import DATA_BYTES_MAX
 from crdt.items import VALUE_BYTES_MAX, Data
 from identity import keys
-from node.features.data import schemas
-from node.features.data.schemas import DataChange, sift_changes
-from node.features.data.service import CHANGES_PER_READ, DataService
+from node.features.joining.data import schemas
+from node.features.joining.data.schemas import DataChange, sift_changes
+from node.features.joining.data.service import CHANGES_PER_READ, DataService
 from node.problem import Problem
 from tests.ledger.peer_logs import PeerLogs
 
@@ -85,7 +85,7 @@ async def test_a_full_map_refuses_a_value_and_writes_nothing(monkeypatch):
 
 
 async def test_pages_of_values_and_keys_join(served, monkeypatch):
-    monkeypatch.setattr("node.features.data.service.VALUES_PER_PAGE_MAX", 2)
+    monkeypatch.setattr("node.features.joining.data.service.VALUES_PER_PAGE_MAX", 2)
     logs, authors = PeerLogs(ME), [bytes([n]) * 32 for n in range(5)]
     authors = sorted(keys.PrivateKey(author).public for author in authors)
     for author in authors:

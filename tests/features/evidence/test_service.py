@@ -4,7 +4,7 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from node.features.evidence import service
+from node.features.ledger.evidence import service
 from node.problem import Problem
 from node.schemas.refusals import explain_reason
 from protocols.evidence import Evidence

@@ -10,7 +10,7 @@ from trio.testing import MockClock
 from crdt.facts.tasks import FileRef
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.files.service import FileService, replicate_files
+from node.features.tasks.files.service import FileService, replicate_files
 from node.problem import Problem
 from node.replication.file_store import Draft, read_chunk
 from node.replication.seals import Seals

@@ -9,7 +9,7 @@ from devnet.experiments.direct_evolution import DirectSetting, evolve_direct
 from devnet.experiments.evolution import SETTINGS, evolve
 from devnet.experiments.selection import HONEST, LIAR, MEMBERS, TASKS
 from devnet.sim.market.crowd import CAPABILITY, Crowd
-from node.features.forecasts.outvoted import FILE_NAME, Outvoted
+from node.features.tasks.forecasts.outvoted import FILE_NAME, Outvoted
 from protocols.agents.shunning import SHUN_MS
 
 MIXES = ("one refuser", "four refusers", "three liars", "all kinds")

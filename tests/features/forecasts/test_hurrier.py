@@ -11,9 +11,9 @@ from crdt.facts import TaskOpened, TaskTerms
 from devnet.sim.market.crowd import Crowd
 from econode import work
 from econode.client.transport import finish
-from node.features.jobs.service import Jobs
-from node.features.tasks import hurrier
-from node.features.tasks.service import TaskService
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.tasks import hurrier
+from node.features.tasks.tasks.service import TaskService
 from protocols.economy.operations.operation import OpenTasks, Operation
 from protocols.step import Executed
 

@@ -11,9 +11,9 @@ from crdt import facts
 from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
-from node.features.forecasts import inviters, outvoted, seller_records
-from node.features.forecasts.outvoted import Outvoted, OutvotedListener
-from node.features.forecasts.seller_records import FILE_NAME, SellerRecord, SellerRecords
+from node.features.tasks.forecasts import inviters, outvoted, seller_records
+from node.features.tasks.forecasts.outvoted import Outvoted, OutvotedListener
+from node.features.tasks.forecasts.seller_records import FILE_NAME, SellerRecord, SellerRecords
 from node.ledger.ledger import Ledger
 from protocols.agents.shunning import SHUN_MS
 from protocols.economy.operations.operation import Transfer

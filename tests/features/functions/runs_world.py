@@ -11,15 +11,15 @@ import trio
 
 from econode.formats.direct_packs import Head, decode_input, encode_input
 from econode.schemas.jobs import JobOrder
-from node.features.calls import bought_runs, deals, sold_runs, sold_upkeep
-from node.features.calls.buyer import Buyer
-from node.features.calls.prepayments import Prepayments
-from node.features.calls.seller import Seller
-from node.features.calls.spending import Spending
-from node.features.functions import purchases
-from node.features.functions.purchases import Purchase, Purchases
-from node.features.functions.sellers import Sellers
-from node.features.jobs.service import Jobs
+from node.features.calls.calls import bought_runs, deals, sold_runs, sold_upkeep
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.prepayments import Prepayments
+from node.features.calls.calls.seller import Seller
+from node.features.calls.calls.spending import Spending
+from node.features.pooling.functions import purchases
+from node.features.pooling.functions.purchases import Purchase, Purchases
+from node.features.pooling.functions.sellers import Sellers
+from node.features.tasks.jobs.service import Jobs
 from node.machine.beat import read_trio_ms
 from node.machine.turn import Turn
 from node.problem import Problem

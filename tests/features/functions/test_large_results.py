@@ -7,7 +7,7 @@ from econode.formats.file_list import encode_with_files
 from econode.formats.pack_format import OUTPUT, encode_result_parts
 from econode.pool.remote.packs import decode_responses
 from econode.pool.results.large_values import has_value_in_file
-from node.features.calls.run_output import RunOutput
+from node.features.calls.calls.run_output import RunOutput
 from protocols.calls.messages import PIECE_BYTES_MAX
 
 

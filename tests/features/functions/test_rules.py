@@ -9,8 +9,8 @@ from trio.testing import wait_all_tasks_blocked
 
 from econode.formats.direct_packs import FRAME, FrameParser, Head, encode_input
 from identity.errors import InvalidBytes
-from node.features.functions.turns import Turns
-from node.features.jobs.machines import SPANS_MAX, MachineUsage
+from node.features.pooling.functions.turns import Turns
+from node.features.tasks.jobs.machines import SPANS_MAX, MachineUsage
 from node.machine.turn import Turn
 from protocols.calls.buying import check_bill
 from protocols.calls.messages import Bill

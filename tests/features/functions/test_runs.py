@@ -7,11 +7,11 @@ import pytest
 import trio
 from msgspec.structs import replace
 
-from node.features.calls import bought_runs, sold_upkeep
-from node.features.calls.buyer import Buyer
-from node.features.calls.claims import Claims
-from node.features.calls.debts import Debts
-from node.features.sharing.blocking import Blocking
+from node.features.calls.calls import bought_runs, sold_upkeep
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.claims import Claims
+from node.features.calls.calls.debts import Debts
+from node.features.pooling.sharing.blocking import Blocking
 from node.home.config import Calls, Config
 from node.problem import Problem
 from protocols.calls import accounts, messages

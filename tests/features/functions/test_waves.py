@@ -11,14 +11,14 @@ from msgspec.structs import replace
 from crdt.facts.resources import Needs, Resources
 from econode.formats.direct_packs import Head, encode_input
 from econode.schemas.jobs import JobOrder, JobReport
-from node.features.calls.buyer import Buyer
-from node.features.calls.prepayments import Prepayments
-from node.features.calls.spending import Spending
-from node.features.calls.wares import Wares
-from node.features.functions import purchases
-from node.features.functions.purchases import Purchase, Purchases
-from node.features.functions.sellers import Sellers
-from node.features.jobs.service import Jobs
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.prepayments import Prepayments
+from node.features.calls.calls.spending import Spending
+from node.features.calls.calls.wares import Wares
+from node.features.pooling.functions import purchases
+from node.features.pooling.functions.purchases import Purchase, Purchases
+from node.features.pooling.functions.sellers import Sellers
+from node.features.tasks.jobs.service import Jobs
 from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.home.config import Config

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import msgspec
 
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
-from node.features.graphs.opener import TaskOpener
+from node.features.extras.graphs.opener import TaskOpener
 from protocols.economy.operations.operation import Transfer
 from protocols.graphs.graph import count_most, read_graph
 from protocols.graphs.receipt import share_cost

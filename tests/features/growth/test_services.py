@@ -11,13 +11,13 @@ import trio
 from crdt.facts import Rejected, TaskTerms
 from devnet.sim.market.crowd import CAPABILITY
 from identity.keys import compute_peer_id
-from node.features.crossings.funding import Funder
-from node.features.growth import chooser
-from node.features.growth.chooser import Chooser
-from node.features.growth.grower import Grower
-from node.features.growth.grown import GrownCommittees
-from node.features.growth.service import SpreadService
-from node.features.tasks.capability_names import Chosen
+from node.features.ledger.crossings.funding import Funder
+from node.features.ledger.growth import chooser
+from node.features.ledger.growth.chooser import Chooser
+from node.features.ledger.growth.grower import Grower
+from node.features.ledger.growth.grown import GrownCommittees
+from node.features.ledger.growth.service import SpreadService
+from node.features.tasks.tasks.capability_names import Chosen
 from node.home.config import Committees, Config, Growth
 from node.problem import Problem
 from node.schemas.service import TaskBatch, TaskRequest, TasksSubmitted
@@ -189,7 +189,7 @@ async def test_nothing_goes_while_a_transfer_on_its_way_is_not_known(known, allo
     node, sent = Node(credits_max=1_000, buy=True), [(1, ME), (2, PEERS[0])]
     node.main.run([(to, Export(node.grown.id, to, 400)) for _, to in sent])
     node.main.flush = node.flush
-    monkeypatch.setattr("node.features.growth.grown.list_exports", list_exports)
+    monkeypatch.setattr("node.features.ledger.growth.grown.list_exports", list_exports)
     assert (await node.services[GrownCommittees].read_funds()).allowance == allowance
 
 

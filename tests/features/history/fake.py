@@ -3,8 +3,8 @@
 from collections import Counter
 from collections.abc import Collection, Iterable
 
-from node.features.auctions.schemas import AuctionState
-from node.features.history import schemas
+from node.features.extras.auctions.schemas import AuctionState
+from node.features.tasks.history import schemas
 from node.pages import parse_place
 from node.problem import not_found
 from node.schemas.service import Task

@@ -4,7 +4,7 @@ import uuid
 
 import pytest
 
-from node.features.hooks import book
+from node.features.extras.hooks import book
 from node.schemas.answer import KEY_HEADER
 
 URL = "http://127.0.0.1:9/take"

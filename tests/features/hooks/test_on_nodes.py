@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from devnet.manifest import choose_ports
-from node.features.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from tests.system.holder import OTHER
 from tests.system.network import ROOT, run_alone, wait_until
 

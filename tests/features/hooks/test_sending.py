@@ -13,11 +13,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from econode.schemas.jobs import JobOrder, JobReport
-from node.features.hooks import courier, post
-from node.features.hooks.book import open_hooks
-from node.features.hooks.records import Target
-from node.features.hooks.schemas import HookOrder
-from node.features.jobs.service import Jobs
+from node.features.extras.hooks import courier, post
+from node.features.extras.hooks.book import open_hooks
+from node.features.extras.hooks.records import Target
+from node.features.extras.hooks.schemas import HookOrder
+from node.features.tasks.jobs.service import Jobs
 from node.problem import Problem
 from node.schemas.events import Start, list_events
 from node.schemas.log import Gap, LogEntry, LogPage

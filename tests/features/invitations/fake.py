@@ -5,7 +5,7 @@ import secrets
 from msgspec.structs import replace
 
 from identity import keys
-from node.features.invitations.schemas import Invitation, InvitationLine
+from node.features.joining.invitations.schemas import Invitation, InvitationLine
 from node.problem import not_found
 from protocols import invitation
 from protocols.invitation import Contact

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from node.features.invitations import service
+from node.features.joining.invitations import service
 from node.place import NodeContext
 
 PUBLIC, LOCAL, WEB = "/ip4/11.0.0.1/tcp/1", "/ip4/10.0.0.1/tcp/1", "/dns4/a.example/tcp/443/wss"

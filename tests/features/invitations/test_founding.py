@@ -5,8 +5,14 @@ import trio
 
 from devnet.manifest import choose_ports
 from identity.keys import PrivateKey
-from node.features.invitations import founding
-from node.features.invitations.founding import HELLO, Founder, Meeting, read_founder, read_founders
+from node.features.joining.invitations import founding
+from node.features.joining.invitations.founding import (
+    HELLO,
+    Founder,
+    Meeting,
+    read_founder,
+    read_founders,
+)
 from node.home.folder import Home, read_genesis
 from node.problem import Problem
 

@@ -7,7 +7,7 @@ import time
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.invitations.joined_lines import is_known_line, note_line
+from node.features.joining.invitations.joined_lines import is_known_line, note_line
 from node.home.contacts import KeptContact, add_contacts, read_contacts
 from node.home.folder import Home
 from protocols.genesis import Genesis, Member

@@ -4,7 +4,7 @@ import socket
 
 import pytest
 
-from node.features.invitations import genesis as joining
+from node.features.joining.invitations import genesis as joining
 from node.problem import Problem
 from protocols.blob_messages import BlobMissing
 from protocols.invitation import Contact, Invitation

@@ -3,7 +3,7 @@
 import pytest
 
 from identity.keys import PrivateKey
-from node.features.invitations.commands.volunteering import has_volunteered
+from node.features.joining.invitations.commands.volunteering import has_volunteered
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability
 from node.schemas.service import TaskRequest

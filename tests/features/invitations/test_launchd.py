@@ -4,7 +4,7 @@ import plistlib
 
 import pytest
 
-from node.features.invitations.commands.launchd import LaunchdAgent
+from node.features.joining.invitations.commands.launchd import LaunchdAgent
 from node.problem import Problem
 
 LAUNCHCTL = """#!/bin/sh

@@ -5,7 +5,7 @@ from unittest.mock import AsyncMock, MagicMock, Mock
 import pytest
 
 from identity.keys import PrivateKey
-from node.features.invitations import service
+from node.features.joining.invitations import service
 from node.problem import Problem
 
 

@@ -1,6 +1,6 @@
 """A service keeps the owner's settings, and nothing else of the shell."""
 
-from node.features.invitations.commands.service_unit import list_variables, render_unit
+from node.features.joining.invitations.commands.service_unit import list_variables, render_unit
 
 SETTINGS = ["CUDA_VISIBLE_DEVICES", "ECONODE_LOG_LEVEL", "SSL_CERT_FILE", "UV_INDEX", "https_proxy"]
 

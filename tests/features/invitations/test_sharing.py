@@ -7,8 +7,8 @@ import pytest
 from msgspec.structs import replace
 
 from node.commands.home import make_files
-from node.features.invitations.commands import sharing
-from node.features.invitations.commands.sharing import describe_sharing, settle_sharing
+from node.features.joining.invitations.commands import sharing
+from node.features.joining.invitations.commands.sharing import describe_sharing, settle_sharing
 from node.home import addresses
 from node.home.built_in import FILE_STATS, NATIVE, add_offers
 from node.home.config_edits import set_key

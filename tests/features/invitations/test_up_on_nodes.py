@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from node.features.partners.routes import POOL
+from node.features.pooling.partners.routes import POOL
 from node.home.config_edits import set_key
 from node.native.fitness import check_fitness
 from node.problem import Problem

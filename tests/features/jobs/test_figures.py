@@ -7,9 +7,9 @@ from econode.exec.launch import describe_cost
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobCommand, JobOrder, JobReport
 from node.commands.short_status import list_jobs
-from node.features.jobs.commands import _describe, _render_list
-from node.features.jobs.machines import MachineUsage
-from node.features.jobs.store import Job, JobRecord
+from node.features.tasks.jobs.commands import _describe, _render_list
+from node.features.tasks.jobs.machines import MachineUsage
+from node.features.tasks.jobs.store import Job, JobRecord
 
 RUN = "ab" * 16
 

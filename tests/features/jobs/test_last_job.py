@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from econode.folders.history import History
-from node.features.jobs.commands import last_job
+from node.features.tasks.jobs.commands import last_job
 from node.problem import Problem
 
 

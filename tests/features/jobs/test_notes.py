@@ -6,9 +6,9 @@ import msgspec
 import pytest
 
 from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
-from node.features.jobs.commands import _print_job
-from node.features.jobs.service import Jobs
-from node.features.jobs.store import JobRecord
+from node.features.tasks.jobs.commands import _print_job
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.jobs.store import JobRecord
 
 RUN = "ab" * 16
 

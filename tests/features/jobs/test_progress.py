@@ -4,7 +4,7 @@ import pytest
 import trio
 
 from econode.schemas.jobs import JobOrder, JobReport
-from node.features.jobs.store import Job, JobRecord
+from node.features.tasks.jobs.store import Job, JobRecord
 
 
 @pytest.mark.parametrize(

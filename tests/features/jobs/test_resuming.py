@@ -14,9 +14,9 @@ from econode import TaskFailed, work
 from econode.formats.pack_format import OUTPUT, encode_results
 from econode.schemas.jobs import JobOrder, JobTask
 from econode.work import _make_input_digester
-from node.features.jobs.service import Jobs
-from node.features.jobs.store import TaskEntry
-from node.features.tasks import service
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.jobs.store import TaskEntry
+from node.features.tasks.tasks import service
 from node.problem import Problem
 from node.schemas.service import TaskBatch
 from node.schemas.task_options import TaskOptions

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from econode.schemas.jobs import JobOrder, JobTask
-from node.features.jobs.meanings import CapabilityLookup
-from node.features.jobs.service import Jobs
-from node.features.jobs.store import JobRecord, TaskEntry
-from node.features.tasks import versions
+from node.features.tasks.jobs.meanings import CapabilityLookup
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.jobs.store import JobRecord, TaskEntry
+from node.features.tasks.tasks import versions
 from node.problem import Problem
 from node.schemas.service import TaskBatch, TaskRequest
 from protocols.economy.operations.operation import Operation

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from identity.keys import compute_peer_id
-from node.features.machines.book import MachineBook
-from node.features.machines.exchange import MachineExchange
-from node.features.machines.file import Terms, end_joining
-from node.features.machines.joining import Joining
+from node.features.joining.machines.book import MachineBook
+from node.features.joining.machines.exchange import MachineExchange
+from node.features.joining.machines.file import Terms, end_joining
+from node.features.joining.machines.joining import Joining
 from node.home.folder import Home
 from node.problem import Problem
 from node.service_set import ServiceSet

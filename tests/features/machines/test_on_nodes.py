@@ -15,7 +15,7 @@ from devnet.processes import stop_all
 from node.problem import Problem
 from protocols.invitation import read_line, write_line
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.programs.test_on_nodes import ECONODE
+from tests.features.exec.test_on_nodes import ECONODE
 from tests.system.page_steps import make_address
 
 pytestmark = pytest.mark.timeout(900)

@@ -3,8 +3,8 @@
 import hashlib
 
 from crdt.facts.market import VariableTerms
-from node.features.market import schemas
-from node.features.market.anomaly_schemas import Anomalies, AnomalyFound
+from node.features.extras.market import schemas
+from node.features.extras.market.anomaly_schemas import Anomalies, AnomalyFound
 from node.problem import not_found
 
 CAPABILITY = "ab" * 32

@@ -8,7 +8,7 @@ import pytest
 from crdt.facts import VariableClosed, VariableOpened, encode_fact
 from crdt.facts.market import VariableTerms
 from identity.keys import PrivateKey
-from node.features.market.variables import VariableService
+from node.features.extras.market.variables import VariableService
 from node.ledger.rows import get_kind
 from node.problem import Problem
 

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from crdt.facts import Rejected
 from identity.keys import PrivateKey
 from node.agents.commitments import count_commitments
-from node.features.market.reporter import Reporter
+from node.features.extras.market.reporter import Reporter
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from node.schemas.refusals import Rejection
@@ -156,7 +156,7 @@ async def test_only_the_seal_that_was_ordered_is_opened_and_a_refusal_is_the_end
 
 async def test_reports_are_bounded(tmp_path, monkeypatch):
     async with open_ledger(tmp_path) as ledger:
-        monkeypatch.setattr("node.features.market.reporter.OPEN_MAX", 1)
+        monkeypatch.setattr("node.features.extras.market.reporter.OPEN_MAX", 1)
         reporter = Reporter(Place(ledger))
         await reporter.keep(ASKED, 1)
         with pytest.raises(Problem, match="not yet revealed"):

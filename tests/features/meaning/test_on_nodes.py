@@ -32,7 +32,7 @@ def alone(tmp_path_factory):
 
 
 def test_the_encoder_gives_a_text_one_vector_in_any_batch(folder):
-    from node.features.meaning.encoder import Encoder
+    from node.features.memory.meaning.encoder import Encoder
 
     encoder = Encoder(folder, False)
     together = encoder.encode(

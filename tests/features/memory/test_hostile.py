@@ -6,7 +6,7 @@ from functools import partial
 import pytest
 from msgspec.structs import replace
 
-from node.features.memory import exchange, finder, logs, writer
+from node.features.memory.memory import exchange, finder, logs, writer
 from protocols.memory import messages as m
 from protocols.memory.entries import NO_PREVIOUS, Add, Forget, SpaceEntry, Useful, sign_entry
 from protocols.memory.notes import Note

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from node.features.memory import index as index_module
-from node.features.memory.index import Index, Row
+from node.features.memory.memory import index as index_module
+from node.features.memory.memory.index import Index, Row
 
 LAB, ANN, BOB, EVE = b"lab", b"ann", b"bob", b"eve"
 

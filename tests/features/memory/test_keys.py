@@ -2,8 +2,8 @@
 
 import pytest
 
-from node.features.memory import finder, fold, listing, writer
-from node.features.memory.schemas import NoteChoice
+from node.features.memory.memory import finder, fold, listing, writer
+from node.features.memory.memory.schemas import NoteChoice
 from node.problem import Problem
 from protocols.memory.notes import Note
 

@@ -4,8 +4,8 @@ first release is made anew."""
 import sqlite3
 from contextlib import closing
 
-from node.features.memory import finder, fold, listing, writer
-from node.features.memory.tables import Tables
+from node.features.memory.memory import finder, fold, listing, writer
+from node.features.memory.memory.tables import Tables
 from protocols.memory.notes import Note
 from tests.features.memory.world import World
 

@@ -12,13 +12,13 @@ from msgspec.structs import replace
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.features.documents import service as documents
-from node.features.documents.schemas import CounterEdit, DocumentEdit, MapEdit
-from node.features.memory import episodes, fold, service, terms, writer
-from node.features.memory.commands.spaces import _render
-from node.features.memory.keeper import Keeper
-from node.features.memory.schemas import NoteChoice
-from node.features.memory.tables import Tables
+from node.features.extras.documents import service as documents
+from node.features.extras.documents.schemas import CounterEdit, DocumentEdit, MapEdit
+from node.features.memory.memory import episodes, fold, service, terms, writer
+from node.features.memory.memory.commands.spaces import _render
+from node.features.memory.memory.keeper import Keeper
+from node.features.memory.memory.schemas import NoteChoice
+from node.features.memory.memory.tables import Tables
 from node.problem import Problem
 from node.services.once import ASKED, Asked
 from protocols.memory import messages as m

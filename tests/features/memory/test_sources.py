@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 
 from crdt.facts import TaskEnded, TaskOpened, TaskTerms
-from node.features.memory import sources
+from node.features.memory.memory import sources
 from protocols.memory.notes import Note, TaskProof
 
 TASK = bytes(32)

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from identity import schema
 from identity.errors import InvalidBytes
-from node.features.memory import finder, fold, logs, writer
-from node.features.memory.exchange import PULL_SECONDS_MAX
-from node.features.memory.schemas import NoteChoice
+from node.features.memory.memory import finder, fold, logs, writer
+from node.features.memory.memory.exchange import PULL_SECONDS_MAX
+from node.features.memory.memory.schemas import NoteChoice
 from node.problem import Problem
 from protocols.memory import messages as m
 from protocols.memory.documents import Count

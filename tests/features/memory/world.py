@@ -10,11 +10,11 @@ from msgspec.structs import replace
 
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.documents.changes import read_changes
-from node.features.memory import finder, listing, logs, writer
-from node.features.memory.exchange import ANNOUNCE_SECONDS, RETRY_SECONDS, Exchange
-from node.features.memory.schemas import NoteChoice
-from node.features.memory.tables import Tables
+from node.features.extras.documents.changes import read_changes
+from node.features.memory.memory import finder, listing, logs, writer
+from node.features.memory.memory.exchange import ANNOUNCE_SECONDS, RETRY_SECONDS, Exchange
+from node.features.memory.memory.schemas import NoteChoice
+from node.features.memory.memory.tables import Tables
 from protocols.memory import roster as rosters
 from protocols.memory.documents import Document
 from protocols.memory.messages import decode_space_message

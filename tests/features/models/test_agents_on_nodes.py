@@ -9,7 +9,7 @@ import anthropic
 import httpx
 import pytest
 
-from node.features.models.streams import KEEP_ALIVE_SECONDS
+from node.features.models.models.streams import KEEP_ALIVE_SECONDS
 from node.home.config_file import load_config
 from tests.features.models import servers
 from tests.features.models.owners import lab, list_models, make_client, read_events, selling  # noqa: F401

@@ -9,9 +9,9 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from node.features.calls.wares import Work
-from node.features.models.discovery import Discovery, make_offer
-from node.features.models.upstream import Server, SoldModel
+from node.features.calls.calls.wares import Work
+from node.features.models.models.discovery import Discovery, make_offer
+from node.features.models.models.upstream import Server, SoldModel
 from node.home.config_calls import ModelServer
 from tests.features.models.upstream import make_meter, make_whole
 

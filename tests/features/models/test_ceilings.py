@@ -9,11 +9,11 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from identity import schema
-from node.features.calls.buyer import Buyer
-from node.features.calls.orders import Order
-from node.features.calls.seller import Seller
-from node.features.models.message_events import MessageEvents
-from node.features.models.usage import build_report
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.orders import Order
+from node.features.calls.calls.seller import Seller
+from node.features.models.models.message_events import MessageEvents
+from node.features.models.models.usage import build_report
 from node.home.config import Config
 from node.home.config_calls import Calls
 from node.problem import Problem
@@ -144,7 +144,7 @@ async def test_a_seller_without_growth_gets_fixed_limits(autojump_clock, tmp_pat
 async def test_a_buyer_that_signs_no_charge_gets_only_its_first_ceiling(
     autojump_clock, tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("node.features.calls.sold_ceiling.WAIT_SECONDS_MAX", 5)
+    monkeypatch.setattr("node.features.calls.calls.sold_ceiling.WAIT_SECONDS_MAX", 5)
     async with trading(tmp_path, lambda x: None if isinstance(x, messages.Pay) else x) as sim:
         assert 1_024 <= count_words(await ask(sim)) < 1_100
 

@@ -6,10 +6,10 @@ import pytest
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from node.features.calls.wares import CallFailed
-from node.features.models.choice import Choice
-from node.features.models.fit import Source, grade_sources, list_fitting
-from node.features.models.slots import SlotRules, Slots
+from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.choice import Choice
+from node.features.models.models.fit import Source, grade_sources, list_fitting
+from node.features.models.models.slots import SlotRules, Slots
 from node.problem import Problem
 from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import TokenMeter, join_request

@@ -4,15 +4,15 @@ import json
 
 import pytest
 
-from node.features.calls.exchanges import Paid, Unpaid
-from node.features.calls.orders import Receipt
-from node.features.calls.wares import CallFailed
-from node.features.models.message_events import MessageEvents
-from node.features.models.message_requests import translate_message
-from node.features.models.response_events import ResponseEvents
-from node.features.models.response_requests import translate_request
-from node.features.models.server_errors import ServerRejection, read_rejection
-from node.features.models.usage import build_report
+from node.features.calls.calls.exchanges import Paid, Unpaid
+from node.features.calls.calls.orders import Receipt
+from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.message_events import MessageEvents
+from node.features.models.models.message_requests import translate_message
+from node.features.models.models.response_events import ResponseEvents
+from node.features.models.models.response_requests import translate_request
+from node.features.models.models.server_errors import ServerRejection, read_rejection
+from node.features.models.models.usage import build_report
 from node.problem import Problem
 from tests.features.models.upstream import KEY, Upstream, make_meter
 from tests.fuzz.calls import SELLER

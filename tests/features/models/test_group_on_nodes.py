@@ -6,7 +6,7 @@ from contextlib import closing
 
 import pytest
 
-from node.features.models.discovery import Discovery
+from node.features.models.models.discovery import Discovery
 from tests.features.models.owners import lab, list_models, make_client, selling  # noqa: F401
 from tests.features.models.servers import Ollama, list_words, serving
 from tests.waiting import wait_until

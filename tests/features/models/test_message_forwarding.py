@@ -2,9 +2,9 @@
 
 import pytest
 
-from node.features.calls.wares import CallFailed
-from node.features.models.message_forwarding import make_chat_request, make_messages_request
-from node.features.models.schemas import ServedModel
+from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.message_forwarding import make_chat_request, make_messages_request
+from node.features.models.models.schemas import ServedModel
 from tests.features.models.upstream import make_meter
 
 PICTURE = {"type": "image", "source": {"type": "base64", "media_type": "image/png", "data": "AA"}}

@@ -10,7 +10,7 @@ import pytest
 
 from devnet.bench.jobs.lab import Lab
 from devnet.manifest import choose_ports
-from node.features.models.aliases import resolve_alias
+from node.features.models.models.aliases import resolve_alias
 from node.home.folder import Home
 from node.problem import Problem
 from node.routes.route import MODEL_APIS

@@ -4,8 +4,8 @@ import json
 
 import pytest
 
-from node.features.calls.wares import CallFailed
-from node.features.models.prefixes import KEPT_SECONDS
+from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.prefixes import KEPT_SECONDS
 from tests.features.models.upstream import Upstream, make_meter, make_whole
 
 TEXT = "abc " * 1_000

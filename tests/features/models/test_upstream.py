@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from identity.errors import InvalidBytes
-from node.features.calls.wares import CallFailed
+from node.features.calls.calls.wares import CallFailed
 from protocols.calls.metering import TokenMeter, join_request
 from tests.features.models.upstream import Upstream, make_meter, make_whole
 

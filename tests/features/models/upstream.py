@@ -4,9 +4,9 @@ import json
 
 import httpx
 
-from node.features.calls.wares import Work
-from node.features.models.schemas import ModelOfferRequest, ServedModel
-from node.features.models.upstream import Server, SoldModel
+from node.features.calls.calls.wares import Work
+from node.features.models.models.schemas import ModelOfferRequest, ServedModel
+from node.features.models.models.upstream import Server, SoldModel
 from protocols.calls.metering import TokenMeter, join_request
 
 KEY = "sk-of-the-seller"

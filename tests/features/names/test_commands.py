@@ -11,8 +11,8 @@ from identity.keys import PrivateKey, compute_peer_id
 from node.commands import accounts, machines, naming
 from node.commands.common import render_pairs, render_table, shorten
 from node.commands.reading import read_owned, read_peer, read_peers, read_subject
-from node.features.machines.schemas import OwnMachine, OwnMachines
-from node.features.names.service import _decode_claims
+from node.features.joining.machines.schemas import OwnMachine, OwnMachines
+from node.features.joining.names.service import _decode_claims
 from node.home.names import CLAIMED_NAMES_FILE, FILE, is_name, read_names, set_name, write_names
 from node.problem import Problem
 from tests.cli.test_short_status import make

@@ -13,8 +13,8 @@ from crdt.facts import OfferedCapability
 from econode.machine.environments import decode_lock, make_lock
 from econode.machine.package_index import FULL_PYTHON, PYTHON, PYTHONS
 from econode.selling.calling import RunFailed
-from node.features.pythons.service import copy_entry_for
-from node.features.tasks.capability_names import choose_capability
+from node.features.pooling.pythons.service import copy_entry_for
+from node.features.tasks.tasks.capability_names import choose_capability
 from node.home.built_in import NATIVE
 from node.home.capability import make_spec
 from node.native import python_downloads

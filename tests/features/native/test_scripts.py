@@ -17,7 +17,7 @@ from econode.pool.capture.store import Store
 from econode.pool.progress import Warner
 from econode.pool.results.decoding import decode_result
 from econode.pool.travelling import run_script
-from node.features.tasks.commands.run_native import _reword_warnings
+from node.features.tasks.tasks.commands.run_native import _reword_warnings
 from tests.features.native.seller import needs_landlock, selling
 from tests.features.pool.parts import make_endings
 

@@ -1,6 +1,6 @@
 """Offers of programs as the fake node keeps them: until they are withdrawn."""
 
-from node.features.offers import schemas
+from node.features.tasks.offers import schemas
 from node.problem import not_found
 
 

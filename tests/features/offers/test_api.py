@@ -6,7 +6,7 @@ import msgspec
 import pytest
 import trio
 
-from node.features.offers.schemas import OfferRequest
+from node.features.tasks.offers.schemas import OfferRequest
 from node.problem import Problem
 from node.schemas.answer import KEY_HEADER
 

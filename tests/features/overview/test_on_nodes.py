@@ -3,7 +3,7 @@
 import pytest
 
 import econode
-from node.features.jobs.routes import LIST
+from node.features.tasks.jobs.routes import LIST
 from tests.system.network import wait_until
 
 

@@ -6,15 +6,15 @@ from msgspec.structs import replace
 from crdt import facts
 from crdt.moves import COMMON, Move
 from crdt.tasks import REJECTED, TaskRow
-from node.features.overview.schemas import Period
-from node.features.overview.tally import (
+from node.features.pooling.overview.schemas import Period
+from node.features.pooling.overview.tally import (
     DAY_MS,
     RETENTION_MS,
     Tally,
     compute_runway_ms,
     join_periods,
 )
-from node.features.tasks.descriptions import find_grade
+from node.features.tasks.tasks.descriptions import find_grade
 
 ME, SELLER, TASK = (bytes([n]) * 32 for n in (1, 2, 3))
 

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.features.calls.wire import Wire
-from node.features.partners.loads import Loads
-from node.features.partners.pool import _add_load
-from node.features.partners.schemas import PoolMachine
+from node.features.calls.calls.wire import Wire
+from node.features.pooling.partners.loads import Loads
+from node.features.pooling.partners.pool import _add_load
+from node.features.pooling.partners.schemas import PoolMachine
 from protocols.calls.messages import Capacity, Quote
 from protocols.calls.rates import Rates
 

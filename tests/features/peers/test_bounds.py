@@ -7,7 +7,7 @@ import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from node.features.peers import dialler
+from node.features.joining.peers import dialler
 from node.links import address_book
 from node.links.address_book import AddressBook, Standing
 from node.links.host import DialError

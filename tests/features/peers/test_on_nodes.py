@@ -8,13 +8,13 @@ from msgspec.structs import replace
 
 from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
-from node.features.invitations.claim import claim
-from node.features.invitations.genesis import fetch_genesis, list_contacts
-from node.features.invitations.schemas import InvitationOrder
-from node.features.invitations.service import InvitationService
-from node.features.peers import files
-from node.features.seats.application import Application
-from node.features.seats.gate import Gate
+from node.features.joining.invitations.claim import claim
+from node.features.joining.invitations.genesis import fetch_genesis, list_contacts
+from node.features.joining.invitations.schemas import InvitationOrder
+from node.features.joining.invitations.service import InvitationService
+from node.features.joining.peers import files
+from node.features.joining.seats.application import Application
+from node.features.joining.seats.gate import Gate
 from node.home.contacts import KeptContact, add_contacts
 from node.links.circuit import is_circuit, write_circuit
 from node.links.reach import Reach
@@ -132,7 +132,7 @@ async def test_a_node_of_an_earlier_release_is_found_by_its_card(tmp_path, monke
     async with open_group(tmp_path) as group:
         ann, bob = group.founder, await group.add("bob", is_hidden=True)
         with monkeypatch.context() as patch:
-            patch.setattr("node.features.peers.exchange.FEATURE", "something-else")
+            patch.setattr("node.features.joining.peers.exchange.FEATURE", "something-else")
             old = await group.add("old")
         bob.node.dial("test", [old.key.public])
         await wait_linked(ann, bob, old)

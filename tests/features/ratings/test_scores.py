@@ -17,9 +17,9 @@ from devnet.sim.market import ratings
 from identity import schema
 from identity.errors import InvalidBytes
 from identity.schema import U63_MAX
-from node.features.calls.market import Market
-from node.features.functions.schemas import FunctionSeller
-from node.features.functions.sellers import rank_sellers
+from node.features.calls.calls.market import Market
+from node.features.pooling.functions.schemas import FunctionSeller
+from node.features.pooling.functions.sellers import rank_sellers
 from protocols.calls.messages import Capacity, Quote
 from protocols.calls.rates import Rates
 from protocols.calls.routing import HISTORY_MS, SellerRecord, choose

@@ -5,8 +5,8 @@ from types import SimpleNamespace
 from crdt import log
 from crdt.directory import Directory
 from crdt.items import encode_item
-from node.features.calls.market import QuoteCollector
-from node.features.ratings.service import PAUSE_SECONDS, URGENT_PAUSE_SECONDS, Ratings
+from node.features.calls.calls.market import QuoteCollector
+from node.features.calls.ratings.service import PAUSE_SECONDS, URGENT_PAUSE_SECONDS, Ratings
 from node.home.config import Config
 from node.service_set import ServiceSet
 from node.services.direct_scores import DirectScores

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.features.recovery import splits, waiting
+from node.features.ledger.recovery import splits, waiting
 
 
 @pytest.fixture

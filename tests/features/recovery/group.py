@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from devnet.founding import found, write_home
 from devnet.manifest import choose_addresses
 from identity.keys import PrivateKey
-from node.features.recovery.waiting import RestoreWait
+from node.features.ledger.recovery.waiting import RestoreWait
 from node.home.config import Config, Consensus, Network
 from node.home.folder import Home
 from node.maintenance.backup import write_backup

@@ -14,18 +14,18 @@ from econode.schemas.jobs import JobOrder
 from identity.keys import PrivateKey
 from node.api.idempotency import Idempotent
 from node.consensus.account import Account
-from node.features.calls.debts import Debts
-from node.features.calls.totals import Totals
-from node.features.hooks.book import HookBook
-from node.features.hooks.schemas import HookOrder
-from node.features.invitations.book import InvitationBook, derive_key
-from node.features.jobs.service import Jobs
-from node.features.memory.keeper import Keeper
-from node.features.memory.schemas import SpaceOrder
-from node.features.memory.service import Memory
-from node.features.partners.usage import UsageBook
-from node.features.returns.service import ReturnFlow
-from node.features.sharing.blocking import Blocking
+from node.features.calls.calls.debts import Debts
+from node.features.calls.calls.totals import Totals
+from node.features.extras.hooks.book import HookBook
+from node.features.extras.hooks.schemas import HookOrder
+from node.features.joining.invitations.book import InvitationBook, derive_key
+from node.features.ledger.returns.service import ReturnFlow
+from node.features.memory.memory.keeper import Keeper
+from node.features.memory.memory.schemas import SpaceOrder
+from node.features.memory.memory.service import Memory
+from node.features.pooling.partners.usage import UsageBook
+from node.features.pooling.sharing.blocking import Blocking
+from node.features.tasks.jobs.service import Jobs
 from node.grants.book import GrantBook
 from node.grants.records import Hold
 from node.ledger.kept_answers import AnswerStore

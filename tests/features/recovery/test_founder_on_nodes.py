@@ -10,10 +10,10 @@ from crdt.facts import decode_fact
 from crdt.items import Data
 from identity.keys import compute_peer_id
 from node.audit.prune import find_target, prune
-from node.features.recovery.record import Record, Split, write_record
-from node.features.recovery.schemas import AwaitedPartner
-from node.features.recovery.splits import Splits
-from node.features.seats.gate import Gate
+from node.features.joining.seats.gate import Gate
+from node.features.ledger.recovery.record import Record, Split, write_record
+from node.features.ledger.recovery.schemas import AwaitedPartner
+from node.features.ledger.recovery.splits import Splits
 from node.maintenance.doctor import check_databases
 from node.problem import Problem
 from node.services.orders import order
@@ -190,7 +190,7 @@ async def test_going_on_without_a_partner_stops_only_that_partner(tmp_path):
 async def test_an_old_copy_of_the_founder_stops_although_its_log_keeps_growing(
     tmp_path, monkeypatch
 ):
-    monkeypatch.setattr("node.features.recovery.splits.STUCK_SECONDS", float("inf"))
+    monkeypatch.setattr("node.features.ledger.recovery.splits.STUCK_SECONDS", float("inf"))
     async with open_group(tmp_path) as group:
         ann, bob = group.founder, await group.add("bob")
         await group.stop()

@@ -3,7 +3,7 @@
 import pytest
 
 from node.features import import_from_features
-from node.features.recovery.side_files import list_rewinders
+from node.features.ledger.recovery.side_files import list_rewinders
 from tests.features.recovery.side_files import SCENES
 
 pytestmark = pytest.mark.registry

@@ -7,8 +7,8 @@ import pytest
 import trio
 
 from node.feature import Cut
-from node.features.recovery.record import read_record
-from node.features.recovery.side_files import SideFiles, list_rewinders
+from node.features.ledger.recovery.record import read_record
+from node.features.ledger.recovery.side_files import SideFiles, list_rewinders
 from tests.features.recovery.group import open_group, until
 from tests.features.recovery.side_files import OTHER_SCENES, SCENES, add_silent_seller
 

@@ -2,11 +2,11 @@
 
 import pytest
 
-from node.features.router import way
-from node.features.router.errors import Refused, RouterError
-from node.features.router.mapping import PortMapping
-from node.features.router.upnp import Entry
-from node.features.router.way import GatewayRoute
+from node.features.joining.router import way
+from node.features.joining.router.errors import Refused, RouterError
+from node.features.joining.router.mapping import PortMapping
+from node.features.joining.router.upnp import Entry
+from node.features.joining.router.way import GatewayRoute
 
 HERE, OTHER = "192.168.1.2", Entry("192.168.1.3", 4710, "a game")
 LABEL = "Econode 12345678"

@@ -5,8 +5,8 @@ from unittest.mock import AsyncMock, Mock
 
 import pytest
 
-from node.features.router import outside, stun
-from node.features.router.keeper import PortKeeper
+from node.features.joining.router import outside, stun
+from node.features.joining.router.keeper import PortKeeper
 from node.links.observed import ExternalAddress
 
 

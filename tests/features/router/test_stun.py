@@ -3,7 +3,7 @@
 import trio
 from aioice import stun
 
-from node.features.router.stun import ask_servers
+from node.features.joining.router.stun import ask_servers
 
 
 def make_response(transaction, host):

@@ -7,9 +7,9 @@ from contextlib import suppress
 import pytest
 import trio
 
-from node.features.router import upnp
-from node.features.router.errors import BadAnswer, NoAnswer
-from node.features.router.way import GatewayRoute
+from node.features.joining.router import upnp
+from node.features.joining.router.errors import BadAnswer, NoAnswer
+from node.features.joining.router.way import GatewayRoute
 
 WAY = GatewayRoute("127.0.0.1", "127.0.0.1", 4710)
 OK = "HTTP/1.0 200 OK\r\n\r\n"
@@ -74,5 +74,6 @@ async def test_a_gateway_that_never_answers_is_given_up(nursery, monkeypatch):
 
 
 def test_the_library_is_not_loaded_with_the_feature():
-    code = "import sys, node.features.router.feature; sys.exit('async_upnp_client' in sys.modules)"
+    code = "import sys, node.features.joining.router.feature\n"
+    code += "sys.exit('async_upnp_client' in sys.modules)"
     subprocess.run([sys.executable, "-c", code], check=True)

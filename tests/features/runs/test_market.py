@@ -11,10 +11,10 @@ from econode.formats.commands.messages import WARE, Outcome
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobOrder
 from node.agents.offers import Offers
-from node.features.calls.buyer import Buyer
-from node.features.jobs.service import Jobs
-from node.features.programs.experience import Experience
-from node.features.runs.pricing import Pricing
+from node.features.calls.calls.buyer import Buyer
+from node.features.pooling.exec.experience import Experience
+from node.features.pooling.runs.pricing import Pricing
+from node.features.tasks.jobs.service import Jobs
 from node.home.config_sharing import Sharing
 from node.machine.beat import read_trio_ms
 from protocols.calls.messages import Quote, RunBid

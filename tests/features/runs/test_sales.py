@@ -9,10 +9,10 @@ import pytest
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
-from node.features.calls import stored_calls
-from node.features.runs import attempt, cover
-from node.features.runs.cover import COVERED_MS, RunCover
-from node.features.runs.records import RunRecord
+from node.features.calls.calls import stored_calls
+from node.features.pooling.runs import attempt, cover
+from node.features.pooling.runs.cover import COVERED_MS, RunCover
+from node.features.pooling.runs.records import RunRecord
 from node.home.config import Config
 from node.home.config_calls import Calls
 from node.machine.beat import read_trio_ms

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from econode.formats.commands.streams import SEGMENT_BYTES_MAX, WINDOW, Write
 from econode.text.terminal import ScreenFilter
 from identity.errors import InvalidSchema
-from node.features.runs.stream_ends import StreamEnd
+from node.features.pooling.runs.stream_ends import StreamEnd
 
 
 @pytest.mark.parametrize("seed", range(3))

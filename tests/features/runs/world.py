@@ -11,15 +11,15 @@ from econode.formats.commands import messages
 from econode.formats.commands.messages import WARE, Outcome
 from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import Head, decode_input, encode_input
-from node.features.calls.buyer import Buyer
-from node.features.calls.seller import Seller
-from node.features.calls.wares import StoredWare
-from node.features.functions.purchases import Purchase
-from node.features.runs.cover import RunCover
-from node.features.runs.records import RunRecord, SaleRecord
-from node.features.runs.selling import Sales
-from node.features.runs.store import RunStore, open_store
-from node.features.sharing.blocking import Blocking
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.seller import Seller
+from node.features.calls.calls.wares import StoredWare
+from node.features.pooling.functions.purchases import Purchase
+from node.features.pooling.runs.cover import RunCover
+from node.features.pooling.runs.records import RunRecord, SaleRecord
+from node.features.pooling.runs.selling import Sales
+from node.features.pooling.runs.store import RunStore, open_store
+from node.features.pooling.sharing.blocking import Blocking
 from node.work.admission import Admission
 from node.work.executor import Executor
 from node.work.limits import Limits

@@ -3,10 +3,10 @@
 import pytest
 
 from identity.keys import compute_peer_id
-from node.features.seats.application import Application
-from node.features.seats.bottlenecks import Paths
-from node.features.seats.gate import Gate
-from node.features.seats.views import describe_reliance
+from node.features.joining.seats.application import Application
+from node.features.joining.seats.bottlenecks import Paths
+from node.features.joining.seats.gate import Gate
+from node.features.joining.seats.views import describe_reliance
 from tests.features.recovery.group import open_group, until
 
 

@@ -3,13 +3,13 @@
 import pytest
 
 from identity.keys import compute_peer_id
-from node.features.seats import application, readiness, steward
-from node.features.seats.application import Application
-from node.features.seats.book import SeatBook
-from node.features.seats.file import Request
-from node.features.seats.gate import Gate
-from node.features.seats.steward import Steward
-from node.features.seats.views import describe_reliance, list_applicants
+from node.features.joining.seats import application, readiness, steward
+from node.features.joining.seats.application import Application
+from node.features.joining.seats.book import SeatBook
+from node.features.joining.seats.file import Request
+from node.features.joining.seats.gate import Gate
+from node.features.joining.seats.steward import Steward
+from node.features.joining.seats.views import describe_reliance, list_applicants
 from node.machine import clock
 from node.monitoring.alarms import list_warnings
 from node.problem import Problem

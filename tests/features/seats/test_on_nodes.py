@@ -3,12 +3,12 @@
 import pytest
 
 from identity.keys import compute_peer_id
-from node.features.invitations.book import derive_key
-from node.features.invitations.schemas import InvitationOrder
-from node.features.invitations.service import InvitationService
-from node.features.seats import application
-from node.features.seats.application import Application
-from node.features.seats.gate import Gate
+from node.features.joining.invitations.book import derive_key
+from node.features.joining.invitations.schemas import InvitationOrder
+from node.features.joining.invitations.service import InvitationService
+from node.features.joining.seats import application
+from node.features.joining.seats.application import Application
+from node.features.joining.seats.gate import Gate
 from node.monitoring.alarms import list_warnings
 from node.problem import Problem
 from protocols.economy.operations.operation import Bond, JoinCommittee, Transfer

@@ -10,8 +10,8 @@ import pytest
 
 import econode
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.exec.test_on_nodes import User
 from tests.features.machines.test_on_nodes import House
-from tests.features.programs.test_on_nodes import User
 
 
 class Right(NamedTuple):

@@ -13,7 +13,7 @@ import pytest
 import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.sharing.owner import list_function_processes
-from node.features.sharing.blocking import FILE
+from node.features.pooling.sharing.blocking import FILE
 from node.home.config_file import load_config
 from node.problem import Problem
 from tests.features.native.seller import needs_landlock

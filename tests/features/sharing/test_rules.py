@@ -15,9 +15,9 @@ import typer
 from trio.testing import wait_all_tasks_blocked
 
 from identity.keys import PrivateKey, compute_peer_id
-from node.features.sharing import schedule
-from node.features.sharing.blocking import Blocking
-from node.features.sharing.commands import _read_hours
+from node.features.pooling.sharing import schedule
+from node.features.pooling.sharing.blocking import Blocking
+from node.features.pooling.sharing.commands import _read_hours
 from node.home.config import Agent, Config, Sharing
 from node.machine import priority
 from node.machine.held_time import HeldTime

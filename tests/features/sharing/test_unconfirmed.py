@@ -5,7 +5,7 @@ from types import SimpleNamespace
 import pytest
 
 from identity.keys import compute_peer_id
-from node.features.sharing.unconfirmed import mark_unconfirmed, suspend_rights
+from node.features.pooling.sharing.unconfirmed import mark_unconfirmed, suspend_rights
 from node.home.config_file import load_config
 from node.home.config_sharing import GRANT_KEYS, Sharing
 from tests.features.machines.test_roster import KEYS

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 from devnet.vectors.successors import make_predecessor
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.features.hooks.store import HookStore
-from node.features.successor import commands, offers, switch
+from node.features.extras.hooks.store import HookStore
+from node.features.ledger.successor import commands, offers, switch
 from node.home.config_edits import set_key
 from node.home.config_file import load_config
 from node.home.folder import Home

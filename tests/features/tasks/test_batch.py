@@ -7,7 +7,7 @@ import pytest
 from econode.client.caller import Caller
 from econode.errors import NoAnswer, Refused
 from econode.jobs.feeder import Feeder
-from node.features.tasks.commands.wait import TaskProgressWatcher
+from node.features.tasks.tasks.commands.wait import TaskProgressWatcher
 
 
 @pytest.fixture

@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
-from node.features.tasks.capability_names import choose_capability, list_names
+from node.features.tasks.tasks.capability_names import choose_capability, list_names
 from node.home.built_in import BUILT_IN, NATIVE
 from node.home.capability import CapabilitySpec, make_spec
 from node.problem import Problem

@@ -8,9 +8,9 @@ import pytest
 
 from identity import cbor
 from node.client.client import NodeClient
-from node.features.tasks.commands.outcomes import list_reasons, render_text
-from node.features.tasks.commands.phases import Phases
-from node.features.tasks.commands.plan import _describe_total, _describe_verifiers
+from node.features.tasks.tasks.commands.outcomes import list_reasons, render_text
+from node.features.tasks.tasks.commands.phases import Phases
+from node.features.tasks.tasks.commands.plan import _describe_total, _describe_verifiers
 from node.problem import Problem
 from node.text.outputs import OutputFolder
 from protocols.agents.leases import DURATION_MS
@@ -145,7 +145,7 @@ def test_a_plan_counts_the_verifiers_that_are_paid():
 
 def test_progress_is_printed_now_and_then_without_a_terminal(running, job, monkeypatch):
     assert "progress:" not in running.run(*SUBMIT, "--dir", job, "--wait").err
-    monkeypatch.setattr("node.features.tasks.commands.wait.LINE_S", 0)
+    monkeypatch.setattr("node.features.tasks.tasks.commands.wait.LINE_S", 0)
     done = running.run(*SUBMIT, "--dir", job, "--wait")
     assert "progress: 1 of 2; submitting\n" in running.run(*SUBMIT, "--dir", job).err
     assert "progress: 1 of 2; opened\n" in done.err

@@ -6,8 +6,8 @@ import pytest
 
 from econode.formats.script import ScriptResult
 from econode.work import read_questions
-from node.features.tasks.commands import run
-from node.features.tasks.commands.inputs import read_file
+from node.features.tasks.tasks.commands import run
+from node.features.tasks.tasks.commands.inputs import read_file
 from node.problem import Problem
 
 TASK = "3f9a" * 16

@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.features.tasks.commands.verdicts import make_options
+from node.features.tasks.tasks.commands.verdicts import make_options
 from node.problem import Problem
 
 

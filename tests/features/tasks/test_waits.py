@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from crdt.directory import Register
 from crdt.facts import TaskOpened
 from crdt.tasks import fold_task
-from node.features.tasks.descriptions import describe_task
-from node.features.tasks.waits import NO_BID, Waits
+from node.features.tasks.tasks.descriptions import describe_task
+from node.features.tasks.tasks.waits import NO_BID, Waits
 from node.machine.local_time import tell_clock
 from protocols.agents.price_list import encode_prices
 from protocols.agents.strategies import Cost

@@ -1,0 +1,90 @@
+"""HTTP handlers that make direct calls and list the tabs (payment channels) that pay for them."""
+
+from functools import partial
+from typing import Annotated, Literal
+
+from fastapi import Path, Query, Request, Response
+
+from identity.keys import compute_peer_id
+from node.api.bodies import answer
+from node.api.checks import CommitteeName
+from node.api.event_stream import OpenStream
+from node.api.handlers.base import Handlers, handles
+from node.api.idempotency import InFlightKeys, check_same
+from node.api.node_service import NodeService
+from node.api.relay import CancellableResponse, ResponseWriter
+from node.features.calls.calls import routes
+from node.features.calls.calls.service import CallService
+from node.problem import Problem
+from node.routes.route import BYTES
+from node.schemas.service import CAPABILITY_CHARS_MAX
+from protocols.calls.rates import MICRO
+from protocols.genesis import MAIN_COMMITTEE
+
+_UNCHECKED = {"econode-checks": "none"}
+Name = Annotated[
+    str,
+    Path(min_length=1, max_length=CAPABILITY_CHARS_MAX, description="NAME, NAME@VERSION or an id."),
+]
+CallMode = Annotated[
+    Literal["call", "stream"], Query(description="stream: the output is sent as it is made.")
+]
+
+
+class CallHandlers(Handlers):
+    """Handles the HTTP requests about calls and tabs."""
+
+    def __init__(self, node: NodeService, open_stream: OpenStream | None = None) -> None:
+        super().__init__(node, open_stream)
+        self._keys = InFlightKeys()
+
+    @handles(routes.RUN)
+    async def _run(
+        self,
+        request: Request,
+        name: Name,
+        by: CallMode = "call",
+        committee: CommitteeName = MAIN_COMMITTEE,
+    ) -> Response:
+        """Call a capability at a seller: the body is the input, and the response is the result.
+
+        Nobody checks the result, as the header Econode-Checks says. Econode-Price and
+        Econode-Seller give the price in credits and who ran it. A stream lacks these two; if it
+        fails midway, it ends without its last chunk. Hanging up stops the call.
+
+        A repeat with the same Idempotency-Key gets the same result for free. That holds for the
+        latest results while the node runs, and not for a stream.
+        """
+        data = await request.body()
+        if committee != MAIN_COMMITTEE:
+            detail = f"expected the committee {MAIN_COMMITTEE} for a call, got {committee}"
+            raise Problem("invalid-request", detail, where="committee", remedy="leave it out")
+        if by == "stream":
+            return CancellableResponse(partial(self._stream, name, data), BYTES, _UNCHECKED)
+        return CancellableResponse(partial(self._call, request, name, data), BYTES, _UNCHECKED)
+
+    async def _call(self, request: Request, name: str, data: bytes, outlet: ResponseWriter) -> None:
+        calls = self._node.services[CallService]
+        with self._keys.hold(request.scope, data) as keyed:
+            if keyed is not None and (earlier := calls.get_cached_result(keyed.key)):
+                earlier_request, receipt = earlier
+                check_same(earlier_request, keyed.request)
+            else:
+                receipt = await calls.call(name, data)
+                if keyed is not None:
+                    calls.cache_result(keyed.key, keyed.request, receipt)
+        headers = {
+            "econode-price": f"{receipt.paid.price / MICRO:.6f}",
+            "econode-seller": compute_peer_id(receipt.seller),
+        }
+        await outlet.end(b"".join(receipt.pieces), headers)
+
+    async def _stream(self, name: str, data: bytes, outlet: ResponseWriter) -> None:
+        calls = self._node.services[CallService]
+        await calls.call(name, data, lambda pieces: outlet.write(b"".join(pieces)))
+        await outlet.end(b"")
+
+    @handles(routes.LIST)
+    async def _list(self) -> Response:
+        """List this node's tabs, as buyer and as seller, and the sellers that it knows."""
+        return answer(self._node.services[CallService].describe())

@@ -1,0 +1,1 @@
+"""Listings: offers of direct work that travel in the peers' logs, and need no committee."""

@@ -1,0 +1,81 @@
+"""Counts the outcomes of this buyer's direct calls, and publishes their summary in its own log."""
+
+import trio
+
+from crdt.direct_reputation import SUMMARY_ADDRESS, WorkSummary, WorkTally
+from crdt.items import Data
+from crdt.replica import ReplicaFull
+from crdt.reputation import Masses
+from identity import schema
+from node.features.calls.calls.roles import Rater
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from node.replication.outbox import OutboxFull
+from node.replication.peer_logs import LogClosed
+from node.services.direct_scores import DirectScores
+
+PAUSE_SECONDS, URGENT_PAUSE_SECONDS = 3_600.0, 300.0
+"""The least time between two summaries, and the least before one that reports bad work."""
+_SHUTDOWN_TIMEOUT_SECONDS = 0.5
+_UNPUBLISHED = "this node's ratings of sellers are not published"
+
+
+class Ratings(Rater):
+    """Rates the sellers of direct work. The published summary is also the counts' only store, so a
+    crash loses the outcomes since then."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._scores = node.services[DirectScores]
+        self._changed = trio.Event()
+        self._urgent = trio.Event()
+        self._warning = ""
+
+    def read_masses(self, seller: bytes) -> Masses:
+        return self._scores.list_masses().get(seller, Masses())
+
+    def note_wrong(self, seller: bytes) -> None:
+        """Count a result of the seller that a check has outvoted."""
+        self._scores.add(WorkTally(seller, read_clock_ms(), wrong=1))
+        self._changed.set()
+        self._urgent.set()
+
+    def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
+        if is_delivered:
+            self._scores.add(WorkTally(seller, read_clock_ms(), delivered=1, paid=price))
+        else:
+            self._scores.add(WorkTally(seller, read_clock_ms(), failed=1))
+            self._urgent.set()
+        self._changed.set()
+
+    async def run(self) -> None:
+        while True:
+            await self._changed.wait()
+            self._changed = trio.Event()
+            self._urgent = trio.Event()
+            await self._publish()
+            await trio.sleep(URGENT_PAUSE_SECONDS)
+            with trio.move_on_after(PAUSE_SECONDS - URGENT_PAUSE_SECONDS):
+                await self._urgent.wait()
+
+    async def leave(self) -> None:
+        if self._changed.is_set():
+            with trio.move_on_after(_SHUTDOWN_TIMEOUT_SECONDS):
+                await self._publish()
+
+    def list_warnings(self) -> list[str]:
+        return [self._warning] if self._warning else []
+
+    async def _publish(self) -> None:
+        logs = self._node.logs
+        value = schema.encode(WorkSummary(tuple(self._scores.own_tallies.values())))
+        self._warning = ""
+        if not logs.directory.has_room(self._node.key.public, SUMMARY_ADDRESS, len(value)):
+            self._warning = f"{_UNPUBLISHED}: its data is full; see `econode data --help`"
+        else:
+            try:
+                await logs.write(Data(*SUMMARY_ADDRESS, value))
+            except (LogClosed, OutboxFull, ReplicaFull) as error:
+                self._warning = f"{_UNPUBLISHED}: {error}"
+        if self._warning:
+            self._changed.set()

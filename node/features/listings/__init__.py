@@ -1,3 +1,0 @@
-"""Listings: offers of direct work that travel in the peers' logs, and need no committee."""
-
-TIER = "core"

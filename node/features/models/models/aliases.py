@@ -1,0 +1,77 @@
+"""Resolves and lists `[api.model_aliases]`: other names for models, for agents that insist on one.
+
+An alias wins over an offered model of its name. Otherwise a seller could draw an agent's prompts to
+itself by naming a model.
+"""
+
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from fnmatch import fnmatchcase
+
+from msgspec.structs import replace
+
+from node.features.models.models.fit import Source, filter_by_requirements, strip_requirements
+from node.features.models.models.schemas import Model, ModelSource
+from node.problem import Problem
+from protocols.calls.model_list import ModelTraits
+
+
+def resolve_alias(aliases: Mapping[str, str], requested: str) -> str:
+    """The model that a name means, with the requirements of both the alias and the request."""
+    name, _, required = requested.partition("?")
+    patterns = (
+        [name]
+        if name in aliases
+        else [pattern for pattern in aliases if fnmatchcase(name, pattern)]
+    )
+    if not patterns:
+        return requested
+    target = aliases[max(patterns, key=len)]
+    separator = "&" if "?" in target else "?"
+    return f"{target}{separator}{required}" if required else target
+
+
+def find_model(
+    aliases: Mapping[str, str], offered: Sequence[Model], requested: str
+) -> Model | None:
+    """Describe the model that a name means, by the sources that meet its requirements.
+
+    Returns None if the model is not offered. Raises Problem if no source meets them.
+    """
+    target = resolve_alias(aliases, requested)
+    name = strip_requirements(target)
+    by_name = {entry.id: entry for entry in offered}
+    model = by_name.get(name) or by_name.get(f"{name}:latest")
+    if model is None:
+        return None
+    if name != target:
+        model = _apply_requirements(model, target)
+    return replace(model, id=requested, alias_of=None if target == requested else target)
+
+
+def add_aliases(aliases: Mapping[str, str], offered: Sequence[Model]) -> tuple[Model, ...]:
+    """The offered models, followed by the aliases that can be called now."""
+    listed = [entry for entry in offered if resolve_alias(aliases, entry.id) == entry.id]
+    for name in (name for name, target in aliases.items() if name != target):
+        with suppress(Problem):  # a request for the alias says which requirement is not met
+            if model := find_model(aliases, offered, name):
+                listed.append(model)
+    return tuple(listed)
+
+
+def _apply_requirements(model: Model, target: str) -> Model:
+    matching = filter_by_requirements(
+        target, {source.seller.encode(): _convert_source(source) for source in model.sources}
+    )
+    sources = tuple(source for source in model.sources if source.seller.encode() in matching)
+    context = max((source.context for source in matching.values()), default=0) or None
+    return replace(
+        model, sellers=len(sources), context_length=context, max_model_len=context, sources=sources
+    )
+
+
+def _convert_source(source: ModelSource) -> Source:
+    traits = ModelTraits(
+        "", quantization=source.quantization or "", digest=source.digest or "", abilities=None
+    )
+    return Source(source.context_length or 0, traits)

@@ -1,0 +1,153 @@
+"""Runs an attended `--each` on this machine and on all sellers, and shows its progress."""
+
+from contextlib import ExitStack, suppress
+
+from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.launch import describe_cost, explain_no_seller
+from econode.exec.reporting import has_failed
+from econode.exec.routes import CANCEL, SHOW
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import Baseline
+from econode.folders.placing import Report
+from econode.text.quantities import format_count
+from node.features.pooling.exec.commands.local_runs import LocalRuns
+from node.features.pooling.exec.commands.partner_runs import PartnerRuns
+from node.features.pooling.exec.commands.sweep import Sweep, interrupt_on_termination
+from node.features.pooling.exec.commands.work_list import WorkList
+from node.features.pooling.exec.commands.workers import Workers
+from node.problem import Problem
+
+_REPORT_SECONDS = 1.0
+
+
+class EachRunner:
+    def __init__(self, sweep: Sweep) -> None:
+        self._sweep = sweep
+        self._launch = sweep.launch
+        self._display = sweep.launch.display
+        self._cleanup = ExitStack()
+        self._workers = Workers(sweep)
+        self._local = LocalRuns(sweep, self._workers, self._cleanup)
+
+    def run(self) -> int:
+        """Returns the exit code. Raises Problem."""
+        with self._cleanup:
+            return self._run_all()
+
+    def _run_all(self) -> int:
+        interrupt_on_termination()
+        try:
+            if self._workers.done < len(self._sweep.items):
+                self._start_machines()
+            while not self._workers.work_list.wait(_REPORT_SECONDS):
+                self._show_progress()
+        except BaseException as error:  # whatever ends the job, its processes must end too
+            self._stop(error)
+            if self._workers.runs_by_location:
+                self._print_interruption()
+            raise
+        if self._workers.fatal_error is not None:
+            self._stop(self._workers.fatal_error)
+            raise self._workers.fatal_error
+        return self._print_summary()
+
+    def _start_machines(self) -> None:
+        launch = self._launch
+        sweep = self._sweep
+        bids, problems = sweep.check_sellers()
+        runs_here = bool(self._local.count_slots())
+        if not (bids or runs_here):
+            raise explain_no_seller(problems, sweep.program)
+        for obstacle in problems if bids else [explain_no_seller(problems)]:
+            self._display.print_status_once(obstacle.detail)
+        launch.prepare(bids, runs_here)
+        sweep.divide()
+        self._workers.work_list = WorkList(sweep.list_unfinished())
+        shipment = launch.shipment
+        Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, launch.job)
+        if runs_here:
+            self._local.prepare(has_partners=bool(bids))
+        if bids:
+            self._announce_differences(runs_here)
+        partners = PartnerRuns(sweep, self._workers, self._local)
+        locations = [f"{self._local.slots} here"] if runs_here else []
+        for bid in bids:
+            limit = "up to " if bid.free_cores < bid.cores else ""
+            slots = sweep.count_slots(bid, bid.cores)
+            locations.append(f"{limit}{slots} at {launch.make_seller(bid).name}")
+        left = format_count(len(sweep.list_unfinished()), "input")
+        self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
+        self._local.start()
+        partners.start(bids)
+
+    def _announce_differences(self, runs_here: bool) -> None:
+        self._sweep.announce_hidden_inputs()
+        if runs_here and (count := sum(item.is_local_only for item in self._sweep.items)):
+            self._display.print_status(
+                f"{format_count(count, 'input')} can only run here, in the real folder;"
+                " --dry-run says why a file stays, and --root or --include sends more"
+            )
+
+    def _show_progress(self) -> None:
+        self._display.show_progress(
+            f"{self._workers.done} of {len(self._sweep.items)} done, {self._workers.failed} failed"
+        )
+        state = ""
+        with suppress(Problem):  # the node is restarting
+            state = self._launch.report(done=self._workers.done, failed=self._workers.failed).state
+        if state == "cancelled":
+            raise Problem("job-cancelled", "the job was cancelled")
+
+    def _stop(self, cause: BaseException) -> None:
+        with self._display.lock:
+            self._workers.work_list.stop()
+        link = self._launch.link
+        try:
+            # The report comes first, since the node cancels a job whose line closes without one.
+            with suppress(Problem):  # the node has stopped
+                if isinstance(cause, KeyboardInterrupt):
+                    link.call(CANCEL, prefix=link.job)
+                self._launch.report(
+                    done=self._workers.done, failed=self._workers.failed, closed=True
+                )
+        finally:
+            link.runs.close()
+            self._local.stop()
+
+    def _print_interruption(self) -> None:
+        link = self._launch.link
+        line = f"stopped after {format_count(self._workers.done, 'input')}"
+        with suppress(Problem):  # the node has stopped
+            # The runs that were just cancelled may still bill their last seconds.
+            line += f", {describe_cost(link.call(SHOW, prefix=link.job))} so far"
+        self._display.print_status(f"{line}; --resume does the rest")
+        self._launch.make_reporter().finish(self._workers.report, may_ask=False)
+
+    def _print_summary(self) -> int:
+        failed = self._sweep.list_unfinished()
+        for item in failed:
+            self._display.report_failed_input(item.text, item.failure)
+        line = f"{self._workers.done} of {len(self._sweep.items)} done"
+        if self._workers.runs_by_location:
+            counts = ", ".join(
+                f"{count} {location}" for location, count in self._workers.runs_by_location.items()
+            )
+            line += f" (ran {counts})"
+        with suppress(Problem):  # the node has just stopped
+            reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
+            job = self._launch.report(
+                reason, done=self._workers.done, failed=len(failed), closed=True
+            )
+            line += f", {describe_cost(job)}"
+        remedy = "; --resume runs only the failed inputs" if failed else ""
+        report = self._workers.report
+        if report == Report():
+            self._display.print_status(line + remedy)
+            return 1 if failed else 0
+        reporter = self._launch.make_reporter()
+        report.held = Acceptance(self._launch.shipment.project, self._launch.job).list_held()
+        self._display.print_status(f"{line}; {reporter.describe_changes(report)}{remedy}")
+        reporter.finish(report, may_ask=not self._launch.options.is_confirmed)
+        if has_failed(report):
+            return OWN_FAILURE_EXIT_CODE
+        return 1 if failed or report.held else 0

@@ -1,0 +1,20 @@
+"""Registers the services and the API handler that list the other owners' nodes (partners), and
+count the work sold to and bought from each.
+"""
+
+from node.feature import Feature
+from node.features.pooling.partners import usage
+from node.features.pooling.partners.arrivals import Arrivals
+from node.features.pooling.partners.handlers import PartnerHandlers
+from node.features.pooling.partners.links import PartnerLinks
+from node.features.pooling.partners.pool import PoolView
+from node.features.pooling.partners.service import Partners
+
+FEATURE = Feature(
+    handlers=PartnerHandlers,
+    per_node=(Partners, PartnerLinks, PoolView, Arrivals, usage.UsageBook),
+    per_committee=(usage.TaskCounter,),
+    files={usage.FILE: usage.FILE_BYTES_MAX},
+    on_cut={usage.FILE: usage.UsageBook},
+    works_light=True,
+)

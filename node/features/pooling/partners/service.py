@@ -1,0 +1,82 @@
+"""Lists the other owners' nodes, and says in plain words what each offers."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import Literal
+
+from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from identity.keys import compute_peer_id
+from node.agents.offers import Offers
+from node.features.calls.listings.service import Listings
+from node.features.joining.names.service import Naming
+from node.features.joining.peers.presence import Presence
+from node.features.models.models.shelf import Shelf
+from node.features.pooling.sharing.blocking import Blocking
+from node.place import NodeContext
+from node.schemas.service import Partner, PartnerList
+from node.scripts import python, wasm
+from node.services.direct_sellers import is_committee_unavailable
+
+SHOWN_MAX = 32
+_WORDS = {
+    CAPABILITY: "Python functions",
+    ACCEPTED_CAPABILITY: "Python functions",
+    python.NAME: "Python scripts",
+    wasm.NAME: "WebAssembly programs",
+}
+
+
+def describe_offers(capabilities: Iterable[str], models: Iterable[str] = ()) -> tuple[str, ...]:
+    """Describe capabilities and models, given by name, in words for a person."""
+    descriptions = [_WORDS.get(name, f'tasks "{name}"') for name in sorted(capabilities)]
+    return tuple(dict.fromkeys([*descriptions, *(f"model {name}" for name in sorted(models))]))
+
+
+class Partners:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+
+    def list_models(self) -> dict[bytes, list[str]]:
+        """The names of the models that each other node sells."""
+        models = defaultdict[bytes, list[str]](list)
+        for name, listings in self._node.services[Shelf].list_others(afresh=True).items():
+            for listing in listings:
+                models[listing.seller].append(name)
+        return dict(models)
+
+    def describe(self, limit: int = SHOWN_MAX) -> PartnerList:
+        """List up to `limit` partners: running ones first, and sellers before buyers."""
+        node = self._node
+        models = self.list_models()
+        shelf = node.services[Shelf]
+        if is_committee_unavailable(node.main):
+            offered = node.services[Listings].list_offers()
+            offered[node.key.public] = node.services[Offers].list_offered()
+        else:  # unlike a listing, the ledger shows a seller's pause
+            offered = dict(node.main.chain.state.offers())
+            listed = node.services[Listings].list_offers() if node.own_machines else {}
+            offered |= {key: listed[key] for key in node.own_machines & listed.keys()}
+        connections = node.transport.list_connected()
+        online = node.services[Presence].list_online()
+        known = {*node.logs.directory.get_authors(), *node.main.committee.members}
+        known |= {key for key in offered if offered[key]}
+        known.discard(node.key.public)
+
+        def list_offers(key: bytes, models: Iterable[str]) -> tuple[str, ...]:
+            return describe_offers((offer.name for offer in offered.get(key, ())), models)
+
+        def rank(key: bytes) -> tuple[bool, bool, bytes]:
+            return key not in online, not (key in models or offered.get(key)), key
+
+        def describe_one(key: bytes) -> Partner:
+            peer = compute_peer_id(key)
+            is_blocked = node.services[Blocking].is_blocked(key)
+            offers = list_offers(key, models.get(key, ()))
+            link: Literal["direct", "relayed"] | None = None
+            if key in connections:
+                link = "relayed" if connections[key].muxed_conn.relay else "direct"
+            return Partner(peer, names.get(peer), key in online, offers, is_blocked, link)
+
+        names = node.services[Naming].list_shown()
+        partners = map(describe_one, sorted(known, key=rank)[:limit])
+        return PartnerList(tuple(partners), len(known), list_offers(node.key.public, shelf.own))

@@ -1,0 +1,193 @@
+"""One run at its seller: its state, and its log and input in a folder that outlives the node.
+
+Invariants:
+- Only `change_state` changes the state.
+- RUNNING is on disk before the first process starts, so no run starts twice unasked.
+- A buyer learns of a run only once it is on disk, and of its outcome only once it is ENDED.
+"""
+
+import logging
+import os
+from contextlib import suppress
+
+import trio
+
+from econode.formats.commands.messages import (
+    BATCH_BYTES,
+    LOG_HEAD,
+    STDERR,
+    Input,
+    Outcome,
+    split_log,
+)
+from econode.formats.commands.states import NEXT_STATES, RunState
+from identity.keys import compute_peer_id
+from node.containers.container import Container
+from node.features.calls.calls.stored_calls import StoredCall
+from node.features.pooling.runs.records import RunRecord
+from node.features.pooling.runs.store import RunStore
+from node.folders.checkout import Checkout
+from node.logger.lines import about
+from node.machine.clock import read_clock_ms
+
+logger = logging.getLogger("econode.runs")
+
+INPUT_AHEAD_BYTES_MAX = 2 << 20
+"""The most unread standard input that is buffered for a command. Spooled input is exempt."""
+_TAIL_BYTES = 64 << 10
+_QUIET_STATES = (RunState.QUEUED, RunState.PREPARING, RunState.RELEASED)
+
+
+class HostedRun:
+    """A buyer's command on this machine. `news` is set at each change that a waiting buyer
+    should see. The methods for its log and input raise OSError."""
+
+    def __init__(self, store: RunStore, buyer: bytes, id_: bytes, record: RunRecord) -> None:
+        self._store = store
+        self.buyer = buyer
+        self.id = id_
+        self.record = record
+        self.folder = store.folder / f"{buyer.hex()}/runs/{id_.hex()}"
+        self.surroundings = self.folder / "surroundings"
+        self.call: StoredCall | None = None
+        """The call that pays for it, until its buyer has released that."""
+        self.checkout: Checkout | None = None
+        self.container: Container | None = None
+        self.is_interrupted = False
+        self.collecting = trio.Lock()
+        self.news = trio.Event()
+        self.phase = ""
+        """The present step of its preparation."""
+        self._log = self.folder / "log"
+        self._input = self.folder / "input"
+        self.log_bytes = self._next_tail_offset = 0
+        self.input_bytes = self._consumed_bytes = 0
+
+    def read_sizes(self) -> None:
+        """Take over the log and the input that an earlier start of the node has left."""
+        with suppress(OSError):
+            self.log_bytes = self._log.stat().st_size
+        with suppress(OSError):
+            self.input_bytes = self._input.stat().st_size
+
+    @property
+    def state(self) -> RunState:
+        return self.record.state
+
+    def change_state(self, state: RunState) -> None:
+        assert state in NEXT_STATES[self.state], (self.state, state)
+        self.record.state = state
+        self.save()
+        self.set_phase("it starts" if state is RunState.PREPARING else "")
+        is_quiet = state in _QUIET_STATES or not self.record.starts  # an array has thousands
+        logger.log(
+            logging.DEBUG if is_quiet else logging.INFO,
+            "a command of job %s is %s",
+            self.record.job.hex()[:12],
+            state,
+            extra=about("run_state", buyer=compute_peer_id(self.buyer), run=self.id.hex()),
+        )
+
+    async def record_start(self) -> None:
+        """Store a start before it happens, so that no crash can cause a second one."""
+        self.record.starts += 1
+        self.change_state(RunState.RUNNING)
+        await self._store.flush()
+
+    def end(self, outcome: Outcome) -> None:
+        self.record.outcome = outcome
+        self.record.ended_ms = read_clock_ms()
+        self.change_state(RunState.ENDED)
+        self._store.put(("member", self.buyer, self.id), None)
+        if self.input_bytes:
+            with suppress(OSError):  # it goes with the folder
+                self._input.unlink()
+                self.input_bytes = 0
+
+    def is_paid(self) -> bool:
+        return self.call.is_paid() if self.call else not self.record.is_unpaid
+
+    def save(self) -> None:
+        """Have the store's next flush write the record."""
+        self._store.put(("run", self.buyer, self.id), self.record)
+
+    def delete_record(self) -> None:
+        self._store.put(("run", self.buyer, self.id), None)
+
+    def set_phase(self, phase: str) -> None:
+        self.phase = phase
+        self.notify_change()
+
+    def warn(self, text: str) -> None:
+        """Add a line to the command's standard error. The buyer may never see a short phase."""
+        self.append_log(STDERR, f"econode: {text}\n".encode(errors="replace"))
+
+    def notify_change(self) -> None:
+        self.news.set()
+        self.news = trio.Event()
+
+    def trim_log(self) -> None:
+        """Drop the half record that a crash may have left, so that more can follow. Blocks."""
+        offset = min(self.record.tail_offset, self.log_bytes)
+        while data := self.read_log(offset)[0]:
+            offset += len(data)
+        if offset < self.log_bytes:
+            os.truncate(self._log, offset)
+            self.log_bytes = offset
+
+    def append_log(self, stream: int, data: bytes) -> None:
+        with self._log.open("ab") as log:
+            log.write(LOG_HEAD.pack(stream, len(data)) + data)
+        self.log_bytes += LOG_HEAD.size + len(data)
+        if self.log_bytes >= self._next_tail_offset + _TAIL_BYTES:
+            self.record.tail_offset = self._next_tail_offset
+            self._next_tail_offset = self.log_bytes
+        self.notify_change()
+
+    def read_log(self, offset: int) -> tuple[bytes, bool]:
+        """Whole records from `offset` on, and whether they are the last so far."""
+        if offset >= self.log_bytes:
+            return b"", True
+        with self._log.open("rb") as log:
+            data = os.pread(log.fileno(), BATCH_BYTES, offset)
+        size = sum(LOG_HEAD.size + len(chunk) for _, chunk in split_log(data))
+        # A crash may have left half a record, or zeros.
+        is_last = not size or len(data) < BATCH_BYTES
+        return data[:size], is_last
+
+    def wants_input(self, message: Input) -> bool:
+        return message.is_spooled or message.offset - self._consumed_bytes < INPUT_AHEAD_BYTES_MAX
+
+    def append_input(self, message: Input) -> None:
+        if message.offset < self.input_bytes or self.record.has_all_input or self.record.outcome:
+            return  # it is a repeat, or too late
+        if message.offset > self.input_bytes:
+            raise OSError(0, "it has lost a part of the input in a crash; run the command again")
+        self.folder.mkdir(exist_ok=True)
+        with self._input.open("ab") as spool:
+            spool.write(message.data)
+        self.input_bytes += len(message.data)
+        self.notify_change()
+
+    async def close_input(self) -> None:
+        """Note that the input is whole, in a way that survives a loss of power."""
+        if self.record.has_all_input or self.record.outcome:
+            return
+        with self._input.open("rb") as spool:
+            await trio.to_thread.run_sync(os.fsync, spool.fileno())
+        self.record.has_all_input = True
+        self.save()
+        self.notify_change()
+        await self._store.flush()
+
+    async def read_input(self) -> bytes:
+        """The next part of standard input; empty at its end."""
+        while self._consumed_bytes == self.input_bytes:
+            if self.record.has_all_input:
+                return b""
+            await self.news.wait()
+        with self._input.open("rb") as spool:
+            data = os.pread(spool.fileno(), BATCH_BYTES, self._consumed_bytes)
+        self._consumed_bytes += len(data)
+        self.notify_change()
+        return data

@@ -1,0 +1,340 @@
+"""One paid call at its seller: a single command, or an array of them.
+
+A sale puts its runs into the machine's queue, starts those whose turn has come, and adds up their
+cost. It is the call's stopwatch, which shows core-seconds divided by the call's width.
+
+Invariants:
+- Each unfinished run is either in `_waiting` or in `_attempts`.
+- Waiting runs are in the machine's queue only while the sale has no obstacle.
+- A run's processes move only while its claim has cores and workers.
+"""
+
+import math
+from functools import partial
+from typing import Protocol
+
+import trio
+
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import NO_BID, QueueEntry, Tally
+from econode.formats.commands.states import RunState, choose_after_stop
+from node.features.calls.calls.kept_results import STORED_RETENTION_MS
+from node.features.calls.calls.stored_calls import StoredCall
+from node.features.pooling.runs.attempt import Attempt
+from node.features.pooling.runs.hosted import HostedRun
+from node.features.pooling.runs.records import SaleRecord
+from node.features.pooling.runs.store import RunStore
+from node.machine.clock import read_clock_ms
+from node.work.executor import Executor
+from protocols.runs.queue import Claim, Obstacle
+
+NODE_STOPPED = "the seller's node has stopped during the command"
+WITHDRAWN = Outcome(failure="it was withdrawn before its start")
+_CANCELLED = "it was cancelled"
+_UNFUNDED = "it waits for its buyer's credits or budget"
+_SAVE_SECONDS = 5.0
+
+
+class Runner(Protocol):
+    """Executes runs. The feature `exec` has one."""
+
+    def find_obstacle(self, sale: "Sale") -> str:
+        """Why no run of this sale can start now; empty if one can."""
+
+    def find_revocation(self, sale: "Sale") -> str:
+        """Why the sale must end; empty if it may go on."""
+
+    async def execute(self, sale: "Sale", attempt: Attempt) -> Outcome:
+        """Prepare and start a run, and wait until its processes are gone."""
+
+    async def collect(self, run: HostedRun) -> None:
+        """Store the files of a run that has its outcome."""
+
+
+class Sale:
+    """`group` is the account under which the queue counts the buyer's use."""
+
+    def __init__(
+        self,
+        call: StoredCall,
+        record: SaleRecord,
+        group: bytes,
+        runner: Runner,
+        executor: Executor,
+        store: RunStore,
+    ) -> None:
+        self.call = call
+        self.record = record
+        self.runner = runner
+        self._group = group
+        self._executor = executor
+        self._store = store
+        self._waiting: dict[HostedRun, Claim] = {}
+        self._attempts: dict[HostedRun, Attempt] = {}
+        self._nursery: trio.Nursery | None = None
+        self._has_ended = trio.Event()
+        self._machine_obstacle = ""
+        self._is_unfunded = self._is_queueing = self._is_forgotten = False
+        self._saved_at = -math.inf
+        self._moved_at = trio.current_time()
+
+    @property
+    def is_over(self) -> bool:
+        return not (self.record.is_open or self._waiting or self._attempts)
+
+    def tally(self) -> Tally:
+        return Tally(len(self._waiting), len(self._attempts), self.record.done, self.record.failed)
+
+    def save(self) -> None:
+        if self._is_forgotten:
+            return
+        self.record.terms = self.call.read_terms()
+        self._store.put(("sale", self.call.buyer, self.call.id), self.record)
+        self._saved_at = trio.current_time()
+
+    def forget(self) -> None:
+        """Delete the record of a sale that is over. Its runs stay."""
+        self._is_forgotten = True
+        self._store.put(("sale", self.call.buyer, self.call.id), None)
+
+    # --- the call's stopwatch ---------------------------------------------------------------------
+
+    @property
+    def used_s(self) -> float:
+        """The time for which its commands have run."""
+        return self.record.ran_s
+
+    @property
+    def is_frozen(self) -> bool:
+        return bool(self._attempts) and all(run.state is RunState.FROZEN for run in self._attempts)
+
+    def read_ms(self) -> int:
+        for attempt in self._attempts.values():
+            self._count_cost(attempt)
+        return self._to_billed_ms(self.record.core_s + self.record.surcharge_core_s)
+
+    def _to_billed_ms(self, core_s: float) -> int:
+        return math.ceil(1_000 * core_s * NO_BID / self.record.bid / self.record.width)
+
+    def count_surcharge(self) -> int:
+        """The part of the payments that was for turns, in millionths of a credit."""
+        terms = self.call.read_terms()
+        return min(
+            terms.paid, terms.rates.per_output * self._to_billed_ms(self.record.surcharge_core_s)
+        )
+
+    def set_frozen(self, cause: str, is_frozen: bool) -> None:
+        """Stop or continue for want of payment. Frozen runs give up their cores."""
+        if is_frozen == self._is_unfunded:
+            return
+        self._is_unfunded = is_frozen
+        with self._executor.admission.gather_changes():  # the frozen go before the waiting
+            self._update_queue()
+            for attempt in self._attempts.values():
+                attempt.set_unfunded(is_frozen)
+
+    def _count_cost(self, attempt: Attempt) -> None:
+        ran_s, core_s = attempt.take_cost(self.record.width)
+        self.call.set_pace(attempt.claim.price / self.record.bid)
+        self.record.ran_s += ran_s
+        self.record.core_s += core_s
+        self.record.surcharge_core_s += core_s * (attempt.claim.price - NO_BID) / NO_BID
+
+    # --- waiting ----------------------------------------------------------------------------------
+
+    def add(self, runs: list[HostedRun]) -> None:
+        """Take over stored runs. Each is new, or was loaded after a restart."""
+        for run in runs:
+            run.call = self.call
+        self._queue_or_end([run for run in runs if not run.state.is_over])
+
+    def _queue_or_end(self, runs: list[HostedRun]) -> None:
+        """Decide on runs that have no processes. Those without an outcome may start again."""
+        record = self.record
+        for run in runs:
+            outcome = run.record.outcome or record.outcome
+            state = choose_after_stop(run.state, run.record.starts, record.may_retry)
+            if outcome or state is RunState.ENDED:
+                self._end(run, outcome or Outcome(failure=NODE_STOPPED, is_lost=True))
+                continue
+            if run.state is not RunState.QUEUED:
+                run.change_state(RunState.QUEUED)
+            self._waiting[run] = Claim(
+                self._group,
+                record.needs,
+                record.borrows,
+                may_suspend=True,
+                is_bulk=record.is_bulk,
+                bid=record.bid,
+            )
+        if self._is_queueing:
+            self._enqueue([run for run in runs if run in self._waiting])
+        self._note_progress()
+
+    def close(self) -> None:
+        """Accept no further runs."""
+        self.record.is_open = False
+        self._note_progress()
+
+    def set_obstacle(self, obstacle: str) -> None:
+        """Keep the waiting runs from starting for this reason, or let them if it is empty."""
+        self._machine_obstacle = obstacle
+        self._update_queue()
+
+    def _update_queue(self) -> None:
+        may_start = bool(self._nursery) and not (self._machine_obstacle or self._is_unfunded)
+        if may_start == self._is_queueing:
+            return
+        self._is_queueing = may_start
+        if may_start:
+            self._enqueue(list(self._waiting))
+        else:
+            self._executor.admission.leave(*self._waiting.values())
+
+    def _enqueue(self, runs: list[HostedRun]) -> None:
+        listeners = {self._waiting[run]: partial(self._on_decision, run) for run in runs}
+        self._executor.admission.join(listeners)
+
+    def explain_wait(self, run: HostedRun) -> str:
+        """Why a run does not move now; empty if it does."""
+        if self._is_unfunded:
+            return _UNFUNDED
+        if attempt := self._attempts.get(run):
+            return attempt.explain_wait()
+        if run not in self._waiting:
+            return ""
+        queue = self._executor.admission.queue
+        obstacle = queue.find_obstacle(self._waiting[run], queue.count_free()) or Obstacle.TURN
+        return self._machine_obstacle or obstacle.value
+
+    def withdraw(self, runs: list[HostedRun]) -> None:
+        """End those of these runs that wait, and have never started."""
+        fresh = [run for run in runs if run in self._waiting and not run.record.starts]
+        self._end_waiting(fresh, WITHDRAWN)
+
+    def _end_waiting(self, runs: list[HostedRun], outcome: Outcome) -> None:
+        self._executor.admission.leave(*(self._waiting.pop(run) for run in runs))
+        for run in runs:
+            self._end(run, outcome)
+        self._note_progress()
+
+    # --- running ----------------------------------------------------------------------------------
+
+    async def carry_out(self) -> Outcome:
+        """Run all commands. If the node stops, those that have not started stay queued."""
+        async with trio.open_nursery() as self._nursery:
+            try:
+                self._update_queue()
+                self._note_progress()
+                await self._has_ended.wait()
+            finally:
+                self._nursery = None
+                self._update_queue()
+                if self.call.is_cancelled:
+                    self.stop(_CANCELLED, 0)
+        record = self.record
+        outcome = record.outcome or Outcome(exit_code=1 if record.failed else 0)
+        return Outcome(
+            outcome.exit_code,
+            outcome.failure,
+            tally=self.tally(),
+            core_ms=max(0, round(1_000 * record.core_s)),
+            is_lost=record.has_lost_run,
+            usage=record.usage,
+        )
+
+    def _on_decision(self, run: HostedRun) -> None:
+        """The queue has given cores to a run, or has taken them."""
+        if run in self._waiting:
+            assert self._nursery is not None
+            run.change_state(RunState.PREPARING)
+            self._attempts[run] = Attempt(run, self._waiting.pop(run), self._executor)
+            self._nursery.start_soon(self._attempt, self._attempts[run])
+        self._attempts[run].follow_claim()
+
+    async def _attempt(self, attempt: Attempt) -> None:
+        run = attempt.run
+        try:
+            run.record.outcome = await attempt.supervise(partial(self.runner.execute, self))
+        finally:
+            self._count_cost(attempt)
+            reason = _CANCELLED if self.call.is_cancelled else attempt.stop_reason
+            if reason == NODE_STOPPED:
+                run.record.outcome = None
+            elif attempt.stop_reason or (reason and run.record.outcome is None):
+                run.record.outcome = Outcome(failure=reason)
+            self.save()
+            try:
+                await self.runner.collect(run)
+            finally:
+                del self._attempts[run]
+                self._queue_or_end([run])
+
+    def _end(self, run: HostedRun, outcome: Outcome) -> None:
+        run.end(outcome)
+        record = self.record
+        record.has_lost_run |= outcome.is_lost
+        if outcome.exit_code == 0:
+            record.done += 1
+        elif outcome != WITHDRAWN:
+            record.failed += 1
+        if not record.is_array:
+            record.outcome = outcome
+            record.usage = run.record.usage
+
+    def _note_progress(self) -> None:
+        self._moved_at = trio.current_time()
+        self.save()
+        if self.is_over:
+            self._store.put(("order", self.call.buyer, self.call.id), None)
+            self._has_ended.set()
+
+    def stop(self, reason: str, grace_s: float) -> None:
+        """End all runs. Running ones get TERM, and are killed after the grace period."""
+        if self.is_over:
+            return
+        self.record.outcome = Outcome(failure=reason)
+        self.record.is_open = False
+        self._end_waiting(list(self._waiting), self.record.outcome)
+        self.stop_started(reason, grace_s)
+
+    def stop_started(self, reason: str, grace_s: float) -> None:
+        for attempt in self._attempts.values():
+            attempt.stop(reason, grace_s)
+
+    def tick(self) -> None:
+        """Measure the runs, and store what has changed. Call this about once a second."""
+        for attempt in self._attempts.values():
+            attempt.tick()
+        if self.read_ms() >= self.record.terms.limit_ms:
+            self.stop("it has used all the time that its buyer pays for", 0)
+        is_waiting_for_buyer = self._is_unfunded or not (self._waiting or self._attempts)
+        if not is_waiting_for_buyer:
+            self._moved_at = trio.current_time()
+        elif trio.current_time() > self._moved_at + STORED_RETENTION_MS / 1_000:
+            self.stop("its buyer has not returned", 0)
+        is_due = trio.current_time() >= self._saved_at + _SAVE_SECONDS
+        if is_due and (self._attempts or self.call.read_terms() != self.record.terms):
+            self.save()
+            for run in self._attempts:
+                run.save()
+
+    def describe(self) -> QueueEntry:
+        record = self.record
+        running = (run for run in self._attempts if run.state is RunState.RUNNING)
+        foremost = next(running, None) or next(iter(self._attempts or self._waiting), None)
+        memory_bytes, cores, gpus = record.needs
+        return QueueEntry(
+            buyer=self.call.buyer,
+            job=record.job,
+            command=record.command,
+            state=foremost.state if foremost else RunState.RECEIVING,
+            reason=self.explain_wait(foremost) if foremost else "",
+            age_ms=max(0, read_clock_ms() - record.created_ms),
+            cores=cores,
+            borrows=record.borrows,
+            memory_bytes=memory_bytes,
+            gpus=gpus,
+            is_urgent=record.bid > NO_BID,
+            tally=self.tally(),
+        )

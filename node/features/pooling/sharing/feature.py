@@ -1,0 +1,17 @@
+"""Registers the services and the API handler that apply the owner's settings for sharing this
+machine: pauses, hours, limits and blocked accounts.
+"""
+
+from node.feature import Feature
+from node.features.pooling.sharing import blocking
+from node.features.pooling.sharing.handlers import SharingHandlers
+from node.features.pooling.sharing.service import Sharing
+from node.home.folder import UNCONFIRMED_FILE
+
+FEATURE = Feature(
+    handlers=SharingHandlers,
+    per_node=(blocking.Blocking, Sharing),
+    files={blocking.FILE: blocking.FILE_BYTES_MAX, UNCONFIRMED_FILE: 1 << 10},
+    on_cut={blocking.FILE: blocking.Blocking, UNCONFIRMED_FILE: "waits for the owner"},
+    works_light=True,
+)

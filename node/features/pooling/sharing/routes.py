@@ -1,0 +1,14 @@
+"""Routes of the local API for sharing this machine."""
+
+from econode.schemas.peers import Trusted
+from node.features.pooling.sharing.schemas import PauseOrder
+from node.routes.route import Route
+from node.schemas.sharing import SharingState
+
+TRUSTED = Route("GET", "/v1/trusted", Trusted, right="read")
+RELOAD = Route(
+    "PUT", "/v1/sharing", SharingState, right="owner", repeat="harmless", problems=(409,)
+)
+PAUSE = Route(
+    "PUT", "/v1/sharing/pause", SharingState, right="owner", repeat="harmless", body=PauseOrder
+)

@@ -1,3 +1,0 @@
-"""Ratings: publishes this buyer's experience of direct work, and ranks sellers by everyone's."""
-
-TIER = "core"

@@ -1,0 +1,21 @@
+"""Registers the services, the API handlers and the metrics that store and transfer the large files
+that tasks use as inputs and results.
+"""
+
+from node.feature import Feature, Metric
+from node.features.tasks.files.handlers import FileHandlers
+from node.features.tasks.files.service import FileService
+from node.services.deliveries import Deliveries
+from node.services.files import FileReplicator, Files
+
+FEATURE = Feature(
+    handlers=FileHandlers,
+    per_node=(Files, FileService),
+    per_committee=(FileReplicator, Deliveries),
+    metrics=(
+        Metric("econode_file_store_bytes", "gauge", (), "Bytes of the files that tasks name."),
+        Metric("econode_file_received_bytes_total", "counter", (), "Bytes of files from peers."),
+        Metric("econode_file_sent_bytes_total", "counter", (), "Bytes of files sent to peers."),
+    ),
+    works_light=True,
+)

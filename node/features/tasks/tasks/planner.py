@@ -1,0 +1,79 @@
+"""Estimates what tasks would cost and who would run them, without submitting any."""
+
+import dataclasses
+
+from msgspec.structs import replace
+
+from identity.keys import compute_peer_id, parse_peer_id
+from node.agents.fit import check_fit
+from node.agents.supply import gather_supply, quote_task
+from node.features.tasks.forecasts.jobs import forecast_job
+from node.features.tasks.forecasts.service import Forecasts
+from node.features.tasks.tasks import schemas
+from node.features.tasks.tasks.run_reports import RunReports
+from node.features.tasks.tasks.specs import choose_for, make_checked_terms
+from node.place import Place
+from protocols.agents.quotes import RequestedTerms
+from protocols.agents.task_plan import make_demand, plan_tasks
+
+
+class TaskPlanner:
+    """Plans tasks in one committee, from its state and this node's forecasts."""
+
+    def __init__(self, place: Place) -> None:
+        self._place = place
+
+    async def plan_tasks(self, request: schemas.TaskPlanOrder) -> schemas.TaskPlan:
+        """Estimate the cost and the auction of the tasks as of now. Problems: unknown-capability,
+        too-dear, and those of `check_fit`."""
+        place = self._place
+        verification = request.options.get_verification()
+        capability = choose_for(place, request.capability, verification)
+        terms = make_checked_terms(place, capability, request.options)
+        supply = await gather_supply(place, capability.id, capability.verification, terms)
+        if terms.needs or terms.avoid or not supply.sellers:
+            check_fit(place, capability.id, terms)
+        terms = place.services[Forecasts].add_run_time(
+            terms, supply, capability.id, request.input_bytes or None
+        )
+        task = RequestedTerms(
+            request.input_bytes,
+            terms,
+            request.budget,
+            request.duration_ms,
+            request.options.mechanism,
+        )
+        quote = quote_task(place, supply, task)
+        demand = make_demand(capability.id, request.count, quote)
+        plan = plan_tasks(place.chain.state, place.node.key.public, demand, supply.recent)
+        return schemas.TaskPlan(
+            **dataclasses.asdict(plan)
+            | {
+                "position": place.chain.get_position(),
+                "capability": request.capability,
+                "count": request.count,
+                "bidders": tuple(map(compute_peer_id, plan.bidders)),
+                "verification": capability.verification,
+                "budget": quote.budget,
+                "duration_ms": quote.duration_ms,
+                "asks": quote.asks,
+                "forecast": forecast_job(place, supply, demand, plan, request.input_bytes),
+                "recent": tuple(supply.recent),
+                "choices": tuple(
+                    schemas.ChecksChoice(**dataclasses.asdict(choice)) for choice in plan.choices
+                ),
+            }
+        )
+
+    async def add_absent(self, plan: schemas.TaskPlan) -> schemas.TaskPlan:
+        """Add to the plan which bidders are not connected now, and how many cores the others have.
+        Connections must be checked, because the committee's log shows that a bidder is offline only
+        after it has missed a deadline.
+        """
+        links = self._place.services[RunReports].links
+        bidders = [*map(parse_peer_id, plan.bidders)]
+        absent = await links.list_absent(self._place.id, bidders)
+        agents = self._place.chain.state.books.agents
+        machines = (agents[key].resources for key in bidders if key in agents and key not in absent)
+        cores = sum(machine.cores if machine else 1 for machine in machines)
+        return replace(plan, absent=tuple(map(compute_peer_id, absent)), cores=cores)

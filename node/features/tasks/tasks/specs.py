@@ -1,0 +1,220 @@
+"""Converts a user's request for tasks into the task specifications that the node signs and submits
+to the committee.
+
+A specification names the capability (the type of task), the input's digest, the budget, the
+deadline and further terms. Terms that the request omits are chosen from the sellers' prices (the
+`Supply`). A request that the committee would refuse is rejected here where possible, since a
+refusal costs a fee.
+"""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from crdt.facts import TaskTerms, Verification
+from crdt.facts.votes import SEATS_MIN, VoteTerms
+from econode.formats.pack_format import InvalidPack, compute_item_bytes, decode_items
+from identity.keys import compute_peer_id
+from identity.sealing import LABEL, is_sealed
+from node.agents.fit import check_fit
+from node.agents.supply import gather_supply, quote_task
+from node.features.ledger.crossings.schemas import FundingRequest
+from node.features.tasks.files.service import add_files_to_terms, truncate_to_file_limit
+from node.features.tasks.forecasts.outvoted import Outvoted
+from node.features.tasks.forecasts.service import Forecasts
+from node.features.tasks.tasks.capability_names import Chosen, choose_capability
+from node.place import Place
+from node.problem import Problem, not_found
+from node.schemas.refusals import explain_reason
+from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.task_options import TaskOptions
+from node.services.orders import require_rules
+from protocols.agents import meters
+from protocols.agents.quotes import RequestedTerms, Supply, quote_pack
+from protocols.agents.task_plan import list_capable_sellers
+from protocols.economy.checking import WAYS, read_checking
+from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.refused import Refused
+from protocols.economy.tasks.packs import is_packable
+from protocols.named_rules import SINCE
+
+
+async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
+    """Build the task specifications for the committee of `place`, choosing the terms that the
+    request omits.
+
+    Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`.
+    """
+    resolved = {}
+    for name in dict.fromkeys(task.capability for task in wanted.tasks):
+        chosen = choose_for(place, name, wanted.options.get_verification())
+        terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
+        terms = place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
+        supply = await gather_supply(
+            place, chosen.id, chosen.verification, terms, only_to_quote=True
+        )
+        check_fit(place, chosen.id, terms)
+        resolved[name] = chosen, supply
+    is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
+    specs: list[TaskSpec] = []
+    for task in wanted.tasks:
+        try:
+            specs.append(await _make_spec(place, task, wanted, *resolved[task.capability]))
+        except Problem as problem:
+            if not (specs and is_paced and problem.type == "too-dear"):
+                raise
+            break  # the next request begins with this task, and gets the error
+    return truncate_to_file_limit(specs, is_paced)
+
+
+async def _make_spec(
+    place: Place,
+    task: TaskRequest,
+    request: TaskBatch | FundingRequest,
+    chosen: Chosen,
+    supply: Supply,
+) -> TaskSpec:
+    digest = bytes.fromhex(task.input)
+    store = place.node.blobs.store.store
+    if not store.has(digest):
+        raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
+    size = store.size(digest)
+    terms = make_checked_terms(place, chosen, request.options)
+    if await is_sealed_here(place, digest):
+        require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
+        terms = msgspec.structs.replace(terms, sealed=True)
+        _check_verification_terms(terms)
+    item_bytes = compute_item_bytes(size, task.items or 1)
+    terms = place.services[Forecasts].add_run_time(
+        terms, supply, chosen.id, item_bytes, task.run_us or 0
+    )
+    terms = meters.add_default_run_time(place.chain.state, supply, terms)
+    quote_request = RequestedTerms(
+        item_bytes, terms, request.budget, request.duration_ms, request.options.mechanism
+    )
+    quote = quote_task(place, supply, quote_request, is_own=isinstance(request, TaskBatch))
+    if task.items:
+        await _check_pack(place, digest, task.items, terms)
+        quote = quote_pack(place.chain.state, supply, quote_request, quote, task.items)
+    terms = meters.add_meter(place.chain.state, supply, quote_request, quote.terms)
+    terms = await add_files_to_terms(place, digest, task.items or None, terms)
+    return TaskSpec(chosen.id, digest, size, quote.budget, quote.duration_ms, terms)
+
+
+async def _check_pack(place: Place, digest: bytes, items: int, terms: TaskTerms) -> None:
+    """Check a pack (a task with many inputs) before it is submitted. Raises Problem for a pack that
+    would waste credits: the committee charges a fee for refusing a task, and a seller is paid for
+    rejecting a malformed pack.
+    """
+    require_rules(place, SINCE.packs, "a task may hold many inputs")
+    if not is_packable(terms):
+        raise explain_reason("terms_not_for_packs")
+    try:
+        decode_items(await place.node.blobs.store.get(digest), items)
+    except InvalidPack as error:
+        raise Problem(
+            "invalid-pack",
+            f"the input is not a pack of {items} inputs: {error}",
+            where=digest.hex(),
+            remedy="make it with econode.formats.pack_format.encode_items, or leave out `items`",
+        ) from None
+
+
+def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> TaskTerms:
+    """Convert the request's `options` into task terms, and check them. Raises Problem."""
+    if options.check_fee is not None:
+        require_rules(place, SINCE.check_fees, "a task may name its check fee")
+    options = _add_tolerance(options, chosen)
+    if options.tolerance is not None:
+        require_rules(place, SINCE.tolerances, "a task may have a tolerance")
+        if not WAYS[chosen.verification].reruns and chosen.tolerance is None:
+            raise explain_reason("terms_not_for_tolerance")
+    elif options.checks == "spot":
+        require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
+    _check_verification_terms(options.make_terms(chosen.verification))
+    terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
+    return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
+
+
+def _check_verification_terms(terms: TaskTerms) -> None:
+    try:
+        read_checking(terms).check_terms(terms)
+    except Refused as refused:
+        raise explain_reason(refused.reason) from None
+
+
+def _add_tolerance(options: TaskOptions, chosen: Chosen) -> TaskOptions:
+    """Return the options with the capability's declared tolerance filled in, unless they name their
+    own. Sellers of a capability that declares a tolerance take only tasks that have one.
+    """
+    if options.tolerance is not None:
+        return options
+    return msgspec.structs.replace(options, tolerance=chosen.tolerance)
+
+
+async def is_sealed_here(place: Place, digest: bytes) -> bool:
+    """Whether this node encrypted the input, and so can give its key to sellers and checkers."""
+    blobs = place.node.blobs.store
+    size = min(len(LABEL), blobs.store.size(digest))
+    if not is_sealed(await blobs.read(digest, 0, size)):
+        return False
+    return place.node.seals.open_own(await blobs.get(digest)) is not None
+
+
+def choose_for(place: Place, name: str, verification: Verification | None) -> Chosen:
+    """The capability that a name means for this node as the buyer. Raises Problem."""
+    return choose_capability(place.chain.state, name, verification, place.node.key.public)
+
+
+def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:
+    """The terms for voting on this capability's answers; None if it has no votes. Raises
+    Problem."""
+    if chosen.form is None:
+        if options.voters:
+            raise explain_reason("terms_only_for_votes")
+        return None
+    terms = options.make_terms(chosen.verification)
+    voters = list_capable_sellers(place.chain.state, chosen.id, place.node.key.public, terms)
+    return options.make_votes(chosen.form, len(voters), _resolve_invited_voters(options, voters))
+
+
+def _resolve_invited_voters(options: TaskOptions, able: list[bytes]) -> tuple[bytes, ...]:
+    """The public keys of the voters that the buyer has invited; `able` lists the nodes that can
+    vote. Raises Problem for an invitation that the committee would refuse, since its refusal costs
+    a fee.
+    """
+    keys = {compute_peer_id(key): key for key in able}
+    for name in options.voters:
+        if name not in keys:
+            refusal = explain_reason("invited_cannot_vote")
+            raise Problem(
+                refusal.type,
+                refusal.detail,
+                where=repr(name[:64]),
+                remedy=refusal.remedy,
+                status=refusal.status,
+            )
+    invited = tuple(sorted({keys[name] for name in options.voters}))
+    if invited and len(invited) < (options.votes_max or options.votes or SEATS_MIN):
+        raise explain_reason("too_few_invited")
+    return invited
+
+
+def list_budget_notes(batch: TaskBatch, specs: Sequence[TaskSpec]) -> tuple[str, ...]:
+    """A note for the buyer if the node lowered the requested budget."""
+    budget = max(spec.budget // (spec.terms.items or 1) for spec in specs)
+    if batch.budget is None or budget >= batch.budget:
+        return ()
+    note = (
+        f"the budget is {budget}, which covers the agents' prices; {batch.budget} is more than this"
+        " account, or the agents with their deposits, can reserve"
+    )
+    return (note,)
+
+
+def list_notes(place: Place, wanted: TaskBatch) -> tuple[str, ...]:
+    """Notes for the buyer about which capabilities were chosen for ambiguous names."""
+    names = sorted({task.capability for task in wanted.tasks})
+    verification = wanted.options.get_verification()
+    notes = (choose_for(place, name, verification).note for name in names)
+    return tuple(note for note in notes if note)

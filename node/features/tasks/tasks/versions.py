@@ -1,0 +1,72 @@
+"""Gives all tasks of a job that name one capability the same version of it.
+
+A capability is a type of task, and its name resolves to the id that most sellers offer under it.
+That may change while a job runs, and another version may give other results. So a job records the
+id for each name (its `meanings`), and keeps to it.
+"""
+
+from collections.abc import Sequence
+
+from msgspec.structs import replace
+
+from node.features.tasks.jobs.meanings import CapabilityLookup, CapabilityName
+from node.features.tasks.jobs.store import Job
+from node.features.tasks.tasks.specs import choose_for
+from node.place import NodeContext, Place
+from node.problem import Problem
+from node.schemas.service import TaskBatch
+
+
+def list_capability_names(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:
+    """For each task of a request, the capability's name as it was requested, together with the
+    verification method and the committee in which to resolve it.
+    """
+    verification = batch.options.get_verification()
+    return [CapabilityName(task.capability, verification, committee) for task in batch.tasks]
+
+
+def pin_versions(
+    place: Place, job: Job, batch: TaskBatch, names: Sequence[CapabilityName]
+) -> TaskBatch:
+    """Replace a capability name in the request by the id that the job used before, if the name now
+    resolves to another capability and the earlier one is still offered."""
+    pinned: dict[CapabilityName, str] = {}
+    requested = {
+        capability_name: task.capability
+        for capability_name, task in zip(names, batch.tasks, strict=True)
+    }
+    for capability_name, capability in requested.items():
+        earlier = job.record.meanings.get(capability_name.key)
+        has_changed = (
+            earlier is not None
+            and _resolve(place, replace(capability_name, name=capability)) != earlier.id
+        )
+        if (
+            earlier
+            and has_changed
+            and _resolve(place, replace(capability_name, name=earlier.id.hex()))
+        ):
+            pinned[capability_name] = earlier.id.hex()
+    pairs = zip(names, batch.tasks, strict=True)
+    tasks = (
+        replace(task, capability=pinned.get(capability_name, task.capability))
+        for capability_name, task in pairs
+    )
+    return replace(batch, tasks=tuple(tasks)) if pinned else batch
+
+
+def make_lookup(node: NodeContext) -> CapabilityLookup:
+    async def find(capability_name: CapabilityName) -> bytes | None:
+        if (place := node.places.get(capability_name.committee)) is None:
+            return None
+        await place.refresh_market()
+        return _resolve(place, capability_name)
+
+    return CapabilityLookup(find)
+
+
+def _resolve(place: Place, capability_name: CapabilityName) -> bytes | None:
+    try:
+        return choose_for(place, capability_name.name, capability_name.verification).id
+    except Problem:  # nobody offers it
+        return None

@@ -1,0 +1,92 @@
+"""The parts of the Python, MCP and HTTP interfaces for commands that need no node."""
+
+import gzip
+import io
+import os
+from subprocess import PIPE
+
+import pytest
+
+from econode import commands
+from econode.exec import routes
+from econode.formats.commands.manifest import split_keys
+from econode.formats.commands.messages import LOG_HEAD
+from econode.gateways.mcp_command_results import KEPT_CHARS_MAX, Transcript
+from node.features.pooling.exec.archives import UploadedFolder
+from node.features.pooling.exec.results import decode_log
+from node.problem import Problem
+from node.routes.table import find_route
+from tests.features.exec.trips import shell
+
+
+def test_the_clients_endpoints_are_harmless_routes_of_the_node():
+    endpoints = [x for x in vars(routes).values() if isinstance(x, routes.Endpoint)]
+    assert endpoints
+    for endpoint in endpoints:
+        route = find_route(endpoint.method, endpoint.path)
+        assert (route.response, route.repeat != "adds") == (endpoint.response, True)
+
+
+@pytest.mark.parametrize(
+    ("options", "cause"),
+    [
+        ({"budgte": 1}, "budgte"),
+        ({"cores": 0}, "cores"),
+        ({"include": "data"}, "include"),
+        ({"on": ""}, "on"),
+        ({"env": os.environ}, "name only"),
+        ({"env": {**os.environ, "SEED": "1"}}, "name only"),
+        ({"detach": True, "stdin": PIPE}, "whole input"),
+    ],
+)
+def test_a_wrong_option_is_named(options, cause, monkeypatch):
+    for name in os.environ.keys() - options.get("env", os.environ).keys():
+        monkeypatch.delenv(name)
+    with pytest.raises((TypeError, ValueError), match=cause):
+        commands.start(["true"], **options)
+
+
+@pytest.fixture
+def archive(tmp_path):
+    shell(tmp_path, "mkdir -p p/a; cd p; seq 99999 >a/b; ln a/b c; ln -s /etc d; tar -cf ../t .")
+    return (tmp_path / "t").read_bytes()
+
+
+def test_an_archives_links_are_not_followed(archive, tmp_path):
+    folder = UploadedFolder(io.BytesIO(archive), {"e/f": "g"})
+    contents = {x.path: b"".join(folder.read(split_keys(x.recipe))) for x in folder.entries}
+    numbers = (tmp_path / "p/c").read_bytes()
+    assert contents == {
+        b"a": b"",
+        b"a/b": numbers,
+        b"c": numbers,
+        b"d": b"",
+        b"e": b"",
+        b"e/f": b"g",
+    }
+
+
+@pytest.mark.parametrize("name", ["/etc/x", "../x", "d/passwd", ""])
+def test_no_name_leaves_the_folder(archive, name):
+    with pytest.raises(Problem, match=r"relative path|below a file or a link"):
+        UploadedFolder(io.BytesIO(archive), {name: ""})
+
+
+def test_a_cut_or_compressed_archive_is_refused(archive):
+    for data in (archive[:512], archive[:99_999], gzip.compress(archive), b""):
+        with pytest.raises(Problem, match="uncompressed tar"):
+            UploadedFolder(io.BytesIO(data), {})
+
+
+def test_a_page_of_output_ends_between_characters():
+    log = b"".join(LOG_HEAD.pack(1, 1) + bytes([byte]) for byte in "aé".encode())
+    first, size = decode_log(log[:12], is_last=False)
+    second, _ = decode_log(log[size:], is_last=True)
+    assert [piece.text for piece in first + second] == ["a", "é"]
+
+
+def test_an_endless_output_keeps_its_end_and_says_so():
+    transcript = Transcript()
+    transcript.add(b"a" * 2 * KEPT_CHARS_MAX + b"\x1b[31mend")
+    text = transcript.read_new()
+    assert ("job logs" in text, text[-4:], transcript.read_new()) == (True, "aend", "")

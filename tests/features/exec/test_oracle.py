@@ -1,0 +1,123 @@
+"""Series of runs end as they do at home. test_on_nodes.py plays the same steps on real nodes."""
+
+import os
+from dataclasses import replace
+
+import pytest
+
+from econode.folders.accepting import Acceptance
+from econode.folders.continuing import Continuation
+from econode.folders.local_tree import LocalTree
+from econode.folders.placing import Report
+from tests.features.exec.oracle import Oracle
+from tests.features.exec.trips import Trip
+
+STEPS = 14
+
+
+class WithoutNodes:
+    def __init__(self, top, partner):
+        self.trip = Trip(top)
+        self.folder = self.trip.home
+        self.is_trusted = partner == "trusted"
+        self.trip.screen.answer = "y" if partner == "approved" else None
+
+    def start(self, script):
+        self.trip.send()
+        return self.trip.job, script
+
+    def finish(self, job):
+        self.trip.job, script = job
+        self.trip.fetch(script, is_trusted=self.is_trusted)
+        return self.trip.output, self.trip.screen.read()
+
+    def run(self, script):
+        return self.finish(self.start(script))
+
+    def run_as_token(self, script):
+        trip = self.trip
+        answer, trip.screen.answer, trip.token = trip.screen.answer, None, "7"
+        try:
+            return self.run(script)
+        finally:
+            trip.screen.answer, trip.token = answer, ""
+
+    def each(self, script, inputs):
+        trip, report = self.trip, Report()
+        trip.send()
+        for text in inputs:
+            trip.job = replace(trip.job, part=text, checkout=trip.check_out(trip.job.shipment))
+            report.add(trip.deliver(trip.collect(script.replace("{}", text)), self.is_trusted))
+        trip.tell(report)
+        return trip.screen.read()
+
+    def accept(self, paths):
+        self.trip.tell(self.trip.accept(*paths))
+        return self.trip.screen.read()
+
+
+def locate_ignoring_case(tree, path):
+    """Find a path as macOS does. Mounting such a file system would need root."""
+    location = tree.project.prefix[:-1]
+    for name in path.split(b"/"):
+        names = os.listdir(location) if os.path.isdir(location) else []
+        location += b"/" + next((x for x in names if x.lower() == name.lower()), name)
+    return location
+
+
+def play(tmp_path, monkeypatch, seed):
+    with monkeypatch.context() as patch:
+        if seed % 2:
+            patch.setattr(LocalTree, "locate", locate_ignoring_case)
+        way = WithoutNodes(tmp_path, ("ordinary", "trusted", "approved")[seed % 3])
+        Oracle(way, tmp_path / "cache/replaced", seed).play(STEPS)
+
+
+@pytest.mark.parametrize(
+    "seed", [*range(18), *(pytest.param(x, marks=pytest.mark.full) for x in range(18, 300))]
+)
+def test_a_series_ends_as_at_home(tmp_path, monkeypatch, seed):
+    play(tmp_path, monkeypatch, seed)
+
+
+FAULTS = {
+    "the old checkpoint": (
+        "econode.folders.shipment.find_continuation",
+        lambda *_: Continuation(),
+        "other start",
+    ),
+    "delivered state stays": ("econode.folders.scanning.Scanner._delivered", set(), "other start"),
+    "an open database": (
+        "econode.folders.local_tree.find_open_for_writing",
+        lambda _: set(),
+        "damaged database",
+    ),
+    "a store's metadata stays": ("econode.project.filtering.HIDDEN_STORE_FILES", (), "other start"),
+    "a token's edit runs for the owner": (
+        "econode.folders.held.HeldResults.is_own",
+        lambda *_: True,
+        "other start",
+    ),
+    "a withheld file is named once": (
+        "econode.folders.scanning._UNASKED",
+        (),
+        "unnamed withheld file",
+    ),
+    "the advice replaces code": (
+        "econode.folders.accepting.Acceptance.accept_paths",
+        lambda self, _: Acceptance.accept_all(self),
+        "replaced source",
+    ),
+}
+
+
+@pytest.mark.parametrize("name", FAULTS)
+def test_the_oracle_finds_a_planted_fault(tmp_path, monkeypatch, name):
+    def play_all():
+        for seed in range(0, 90, 3):
+            play(tmp_path, monkeypatch, seed)
+
+    target, planted, finding = FAULTS[name]
+    monkeypatch.setattr(target, planted)
+    with pytest.raises(AssertionError, match=finding):
+        play_all()

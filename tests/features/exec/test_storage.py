@@ -1,0 +1,75 @@
+"""A seller's quota takes caches first, and never a result that was not fetched."""
+
+import os
+import random
+from collections import defaultdict
+from types import SimpleNamespace
+
+import pytest
+
+from econode.folders import chunking
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.states import RunState
+from node.features.pooling.exec import storage
+from node.features.pooling.exec.caches import HomeCaches
+from node.features.pooling.runs.hosted import HostedRun
+from node.features.pooling.runs.records import RunRecord
+from node.features.pooling.runs.selling import Sales
+from node.features.pooling.runs.store import RunStore
+from node.home.config import Config, Storage
+
+MB = 1_000_000
+
+
+def store_folder(space):
+    content, chunks = cut_bytes(os.urandom(3 * MB))
+    recipe, parts = cut_bytes(encode_manifest([Entry(b"a", Kind.FILE, content)]))
+    space.store.put(chunks | parts)
+    space.store.note_use(recipe)
+    return recipe, list(chunks)
+
+
+def test_a_huge_file_has_few_chunks_and_an_insertion_changes_few(monkeypatch):
+    monkeypatch.setattr(chunking, "_COARSE_BYTES", MB)
+    data = random.Random(1).randbytes(20 * MB)
+    _, chunks = cut_bytes(data)
+    assert b"".join(chunks.values()) == data
+    assert max(map(len, chunks.values())) <= CHUNK_BYTES_MAX
+    assert len(chunks) < 130
+    _, changed = cut_bytes(data[:MB] + b"inserted" + data[MB:])
+    assert len(changed.keys() - chunks.keys()) < 10
+
+
+async def test_a_cache_counts_each_file_once_and_is_cleared_even_while_in_use(tmp_path):
+    caches = HomeCaches(tmp_path)
+    async with caches.lend(b"/p") as folder, caches.lend(b"/p") as other:
+        assert folder != other
+        (folder / "a").write_bytes(bytes(MB))
+        os.link(folder / "a", folder / "b")
+    assert MB < caches.count_bytes() < 2 * MB
+    async with caches.lend(b"/p") as folder:
+        await caches.clear(b"/p")
+        assert (folder / "a").exists()
+    assert (caches.count_bytes(), folder.exists()) == (0, False)
+
+
+async def test_the_quota(tmp_path, monkeypatch):
+    monkeypatch.setattr(storage, "_RECENT_SECONDS", -1)
+    config = Config(storage=Storage(command_bytes_max=20 * MB))
+    services = {RunStore: RunStore(tmp_path), Sales: SimpleNamespace(runs=defaultdict(dict))}
+    disk = storage.CommandStorage(SimpleNamespace(services=services, config=config))
+    space, other = disk.open_space(b"a" * 32), disk.open_space(b"b" * 32)
+    (_, cached), (changes, result) = store_folder(space), store_folder(space)
+    run = HostedRun(services[RunStore], b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
+    run.end(Outcome(0, "", changes))
+    space.commands[b"run"] = run
+    assert all(other.store.flag_lacking(cached))
+    await disk.ensure_free_bytes(space, 5 * MB)
+    with pytest.raises(OSError, match="command_bytes_max"):
+        await disk.ensure_free_bytes(space, 9 * MB)
+    assert all(space.store.flag_lacking(cached))
+    assert not any(space.store.flag_lacking(result))
+    run.change_state(RunState.RELEASED)
+    await disk.ensure_free_bytes(space, 9 * MB)
