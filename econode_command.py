@@ -10,7 +10,7 @@ import signal
 import sys
 
 
-def list_users_folders() -> list[str]:
+def _list_users_folders() -> list[str]:
     """The folders in PYTHONPATH, except those that hold a release of Econode."""
     named = os.environ.get("PYTHONPATH")
     folders = map(os.path.abspath, named.split(os.pathsep) if named else ())
@@ -18,7 +18,7 @@ def list_users_folders() -> list[str]:
 
 
 def _search_users_folders_last() -> None:
-    if users := [each for each in list_users_folders() if each in sys.path]:
+    if users := [each for each in _list_users_folders() if each in sys.path]:
         others = [each for each in sys.path if each not in users]
         # An editable installation is searched only after all of sys.path, so it is named here.
         own = os.path.dirname(os.path.abspath(__file__))

@@ -55,10 +55,9 @@ def test_the_packages_have_no_import_circle():
         ".".join(path.relative_to(ROOT).with_suffix("").parts).removesuffix(".__init__"): (
             path.read_text(encoding="utf-8")
         )
-        for package in LAYERS
-        for path in (ROOT / package).rglob("*.py")
+        for path in [*ROOT.glob("*.py"), *(x for y in LAYERS for x in (ROOT / y).rglob("*.py"))]
     }
-    assert set(LAYERS) <= set(sources)
+    assert {*LAYERS, "econode_command"} <= set(sources)
     assert find_circles(sources) == []
 
 

@@ -21,6 +21,27 @@ LAYERS = ("econode", "identity", "crdt", "protocols", "node", "devnet")
 LEFT_EXCEPTIONS = frozenset({"econode/legacy/gone.py", "econode/proofs.py"})
 """Hold former names, or load the protocol's code. They are not imported with the package."""
 PURE_LAYERS = ("identity", "crdt", "protocols")
+ECONODE_ORDER = (
+    *("version", "plain_text", "responses", "actor", "schemas", "text"),
+    "exec.summary",  # `CommandFailed` holds one
+    *("errors", "problem", "values", "formats", "runtime", "machine", "selling", "proofs"),
+    *("project", "environments", "folders"),
+    # The client's transport, which sends one request.
+    *("client.quiet", "client.quiet_clients", "client.authorities", "client.address"),
+    *("client.decoding", "client.call_socket", "client.transport", "client.plain_transport"),
+    *("client.caller", "client.namespace", "client.blobs", "client.files", "client.wishing"),
+    # Tasks, from their inputs to their results.
+    *("jobs.record", "jobs.scheduler", "jobs.feeder", "outcomes", "jobs", "work", "graphs"),
+    "formats.script",  # unpacks a task's `Result`
+    "client",  # one module for each feature
+    *("async_node", "node", "connection"),
+    # All that uses a connected client.
+    *("client.memory_files", "client.memory_archive"),
+    *("langgraph", "offering", "pool", "exec", "commands"),
+    *("async_commands", "gateways", "legacy"),
+)
+"""Folders and modules of `econode/`: each may import those before it. A module that is named here
+ranks apart from the rest of its folder."""
 NODE_ORDER = (
     "file_stats",
     "problem",
@@ -190,6 +211,27 @@ def check_rooms(path: PurePosixPath, text: str) -> list[str]:
         f"{path}:{line}: imports {name}"
         for line, name in _imports(_parse(text))
         if name.startswith("node.") and (_rank(name) or own) > own
+    ]
+
+
+def _rank_in_econode(module: str) -> int | None:
+    """The index of a module of `econode`, or of a name in it, in ECONODE_ORDER."""
+    _, room, inner, *_ = [*module.split("."), "", ""]
+    found = [name for name in (f"{room}.{inner}", room) if name in ECONODE_ORDER]
+    return ECONODE_ORDER.index(found[0]) if found else None
+
+
+def check_econode_order(path: PurePosixPath, text: str) -> list[str]:
+    """Inside `econode/` imports go by ECONODE_ORDER, in functions and for types, too."""
+    if path.parts[0] != "econode" or str(path) == "econode/__init__.py":
+        return []
+    own = _rank_in_econode(".".join(path.with_suffix("").parts))
+    if own is None:
+        return [f"{path}: not in ECONODE_ORDER"]
+    return [
+        f"{path}:{line}: imports {name}"
+        for line, name in _imports(_parse(text))
+        if name.startswith("econode.") and (_rank_in_econode(name) or 0) > own
     ]
 
 
@@ -372,6 +414,7 @@ def check_no_index(path: PurePosixPath, text: str) -> list[str]:
 PYTHON_RULES: tuple[Rule, ...] = (
     check_arrows,
     check_rooms,
+    check_econode_order,
     check_relative_imports,
     check_purity,
     check_broad_except,

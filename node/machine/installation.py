@@ -1,13 +1,13 @@
 """Describes this installation: its data files, its extras, and how to run its modules."""
 
 import operator
+import os
 import re
 import sys
 from importlib import metadata
 from importlib.util import find_spec
 from pathlib import Path
 
-from econode_command import list_users_folders
 from node.problem import Problem
 
 _TREE = Path(__file__).resolve().parents[2]
@@ -151,8 +151,8 @@ def make_command(module: str) -> list[str]:
     """The command line that runs one of Econode's modules in a new Python process.
 
     -P keeps Python from importing from the current folder, where a user may have their own
-    `node.py`. If PYTHONPATH names such a folder, the module is started through `econode_command`,
-    which handles that case.
+    `node.py`. PYTHONPATH may name such a folder, too. If it is set, the module is started through
+    `econode_command`, which searches those folders last.
     """
-    launcher = ["econode_command"] if list_users_folders() else []
+    launcher = ["econode_command"] if os.environ.get("PYTHONPATH") else []
     return [sys.executable, "-P", "-m", *launcher, module]
