@@ -130,6 +130,7 @@ nav:
       - spec/threat-model.md
   - Development:
       - repository/CONTRIBUTING.md
+      - repository/ARCHITECTURE.md
       - development/concepts.md
       - development/testing.md
       - development/measurements.md

@@ -16,6 +16,7 @@ REMEDIES: dict[str, dict[str, str]] = {
         "imports_no_extra": "look the service up by its class, or move it out of `extras`",
         "one_way": "look the service up by its class, or move the feature to a later group",
     },
+    "test_surface.py": {"": "extend what exists; CONTRIBUTING.md explains the budget"},
     "test_suite.py": {
         "each_registry": "update the name in tests/registries.py",
         "every_skip": "begin the reason with a text that tests/skips.py lists, or add it there",

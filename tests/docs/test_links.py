@@ -1,5 +1,6 @@
 """The pages, headings and files that the manual refers to exist, and its lists are complete."""
 
+import importlib
 import re
 
 import pytest
@@ -33,24 +34,21 @@ def test_links_and_named_files_are_there(page):
     assert broken == []
 
 
-def list_layout() -> set[str]:
-    """The paths in the source tree that concepts.md shows, where indentation marks the parent."""
-    tree = (
-        (ROOT / "docs/development/concepts.md").read_text().split("## The code")[1].split("```")[1]
-    )
-    paths, parents = set(), []
-    for indent, name in re.findall(r"^( *)(\S+) {2,}", tree, re.M):
-        parents[len(indent) // 2 :] = [name]
-        paths.add("".join(parents).rstrip("/"))
-    return paths
+def test_the_architecture_is_short_and_its_files_are_there():
+    text = (ROOT / "ARCHITECTURE.md").read_text()
+    assert len([word for word in text.split() if word != "|"]) <= 1_200
+    short = re.findall(r"`((?:exec|runs|calls)/[\w/]+\.py)`", text)
+    assert len(short) > 10
+    assert [name for name in short if not list(ROOT.glob(f"node/features/*/{name}"))] == []
+    assert [x for x in re.findall(r"`(econode/[\w/.]*)`", text) if not (ROOT / x).exists()] == []
 
 
-def test_the_layout_shows_the_folders_of_the_code_and_no_others():
-    patterns = ("node/*/*.py", "protocols/*/*.py", "crdt/*/*.py")
-    folders = {str(file.parent.relative_to(ROOT)) for each in patterns for file in ROOT.glob(each)}
-    shown = list_layout()
-    assert folders - shown == set()
-    assert [path for path in shown if not (ROOT / path).exists()] == []
+def test_a_folder_without_a_group_stops_the_generator(monkeypatch):
+    monkeypatch.syspath_prepend(ROOT / "docs")
+    page = importlib.import_module("architecture_page")
+    monkeypatch.delitem(page.FOLDERS["node"], "operation")
+    with pytest.raises(SystemExit, match="node/maintenance, node/monitoring"):
+        page.render()
 
 
 def test_the_index_links_to_every_page():
