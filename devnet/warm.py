@@ -29,6 +29,7 @@ from typing import IO, Any
 from devnet.launcher import bind_to
 from devnet.namespaces import OWN_NAMESPACE, switch_to
 from devnet.polling import poll_for
+from econode.machine.process_stat import read_stat
 from node.machine.installation import make_command
 
 _PRELOADED = (
@@ -178,8 +179,7 @@ def _become(
 
 def _show(command: Sequence[str]) -> None:
     """Make `ps` show `command`, by overwriting the memory that holds this process's arguments."""
-    numbers = Path("/proc/self/stat").read_text().rpartition(")")[2].split()
-    start, end = map(int, numbers[45:47])
+    start, end = read_stat("/proc/self").argument_addresses
     text = b"\0".join(map(os.fsencode, command))[: end - start - 1]
     ctypes.memmove(start, text.ljust(end - start, b"\0"), end - start)
 

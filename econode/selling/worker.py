@@ -51,6 +51,7 @@ if __name__ == "__main__":  # Python's -I may leave the project off the path
     sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode.formats.pack_format import decode_items
+from econode.machine.process_stat import list_pids_with_parents
 from econode.selling import rlimits
 from econode.selling.memory_watch import POLL_SECONDS, MemoryWatch
 from econode.selling.runs import Control
@@ -186,22 +187,10 @@ def _kill_all(child: int) -> None:
 def _children() -> list[int]:
     """The process ids of this process's children (Linux; empty where /proc is absent)."""
     own_pid = os.getpid()
-    children: list[int] = []
     try:
-        entries = os.listdir("/proc")
+        return [pid for pid, parent in list_pids_with_parents() if parent == own_pid]
     except OSError:
-        return children
-    for entry in entries:
-        if entry.isdigit():
-            try:
-                with open(f"/proc/{entry}/stat", "rb") as file:
-                    # The name stands in parentheses and may hold anything, also ")".
-                    fields = file.read().rpartition(b")")[2].split()
-            except OSError:
-                continue  # it ended meanwhile
-            if int(fields[1]) == own_pid:
-                children.append(int(entry))
-    return children
+        return []
 
 
 # --- the child ------------------------------------------------------------------------------

@@ -18,13 +18,14 @@ from node.containers.cores import CpuLease
 from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
 from node.containers.ports import Ports
-from node.containers.processes import PROCESS_GONE_ERRORS, Processes
+from node.containers.processes import Processes
 from node.containers.script import PROXY_PORT
 from node.containers.shells import Shells
 from node.containers.spec import Spec
 from node.containers.usage import Usage
 from node.machine.held_time import HeldTime
 from node.machine.priority import Priority, apply_priority
+from node.machine.process_accounting import PROCESS_GONE_ERRORS
 from node.native import folders
 from node.work.throttle import pin_threads
 

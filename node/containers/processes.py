@@ -1,19 +1,20 @@
 """Lists, measures and signals a container's processes, through the container's own /proc."""
 
 import os
-import re
 import signal
 import stat
 from collections.abc import Iterator
 from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
-from node.native.confinement import call_libc
+from econode.machine.process_stat import read_proc_file, read_stat
+from node.machine.process_accounting import (
+    PROCESS_GONE_ERRORS,
+    list_open_unlinked,
+    parse_mapped_file,
+)
+from node.native import pidfd
 
-PROCESS_GONE_ERRORS = (FileNotFoundError, ProcessLookupError)
-_PIDFD_SEND_SIGNAL = 424
-_SIZES = re.compile(rb"\n(\w+):\s+(\d+) kB")
-"""Matches a line such as `RssAnon:  1024 kB`."""
 _SHARED_MEMORY = (b"/memfd:", b"/dev/zero ", b"[anon_shmem:")
 
 
@@ -40,27 +41,9 @@ class UnlinkedFiles(NamedTuple):
     mapped_on_disk: dict[int, int]
 
 
-def read_file(path: str) -> bytes:
-    with open(path, "rb", buffering=0) as file:
-        return file.read()
-
-
-def read_sizes(path: str) -> dict[bytes, int]:
-    """The sizes in a file such as /proc/PID/status, in bytes; empty if the process has ended."""
-    try:
-        return {key: int(value) << 10 for key, value in _SIZES.findall(read_file(path))}
-    except PROCESS_GONE_ERRORS:
-        return {}
-
-
-def _read_stat(folder: str) -> list[bytes]:
-    """The fields of /proc/PID/stat after the program's name, beginning with the state."""
-    return read_file(f"{folder}/stat").rpartition(b")")[2].split()
-
-
 def _send_signal(descriptor: int, number: int) -> None:
     with suppress(ProcessLookupError):
-        call_libc("send a signal", "syscall", _PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
+        pidfd.send_signal(descriptor, number)
 
 
 class Processes:
@@ -94,20 +77,20 @@ class Processes:
 
     def read(self, pid: int) -> Process:
         folder = f"{self._proc}/{pid}"
-        fields = _read_stat(folder)
-        state = fields[0]
+        snapshot = read_stat(folder)
+        state = snapshot.state
         if state == b"Z" and (threads := os.listdir(f"{folder}/task")[1:]):
             folder = f"{folder}/task/{threads[0]}"
-            state = _read_stat(folder)[0]
+            state = read_stat(folder).state
         return Process(
             pid=pid,
-            start_ticks=int(fields[19]),
+            start_ticks=snapshot.start_ticks,
             state=state,
-            group=int(fields[2]),
-            session=int(fields[3]),
-            threads=int(fields[17]),
-            own_ticks=int(fields[11]) + int(fields[12]),
-            reaped_ticks=int(fields[13]) + int(fields[14]),
+            group=snapshot.group,
+            session=snapshot.session,
+            threads=snapshot.threads,
+            own_ticks=snapshot.own_ticks,
+            reaped_ticks=snapshot.reaped_ticks,
             folder=folder,
         )
 
@@ -126,8 +109,7 @@ class Processes:
     def have_ended(self) -> bool:
         """Whether process 1 has ended, which it does last."""
         try:
-            state = _read_stat(f"/proc/self/fd/{self._init_fd}")[0]
-            return state in b"ZX"  # zombie or dead
+            return read_stat(f"/proc/self/fd/{self._init_fd}").has_ended
         except PROCESS_GONE_ERRORS:
             return True
 
@@ -136,7 +118,7 @@ class Processes:
         path = f"{self._proc}/{pid}/autogroup"
         # Linux permits ten such changes a second, and none for a process that is ending.
         with suppress(*PROCESS_GONE_ERRORS, BlockingIOError, PermissionError):
-            if not read_file(path).endswith(b" 19\n"):
+            if not read_proc_file(path).endswith(b" 19\n"):
                 with open(path, "wb", buffering=0) as file:
                     file.write(b"19")
 
@@ -149,26 +131,22 @@ class Processes:
     def add_unlinked_files(self, process: Process, unlinked: UnlinkedFiles) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
         shared_device = os.fstat(self._shm_fd).st_dev
-        for line in read_file(f"{process.folder}/maps").split(b"\n"):
+        for line in read_proc_file(f"{process.folder}/maps").split(b"\n"):
             if not (line.endswith(b" (deleted)") or b"[anon_shmem:" in line):
                 continue
-            span, _, offset, device, inode, name = line.split(maxsplit=5)
-            major, minor = (int(part, 16) for part in device.split(b":"))
-            is_in_shm = os.makedev(major, minor) == shared_device
-            if is_in_shm or name.startswith(b"/[aio]"):
+            mapped = parse_mapped_file(line)
+            if mapped.device == shared_device or mapped.name.startswith(b"/[aio]"):
                 continue
-            low, high = (int(address, 16) for address in span.split(b"-"))
-            sizes = (
-                unlinked.in_memory if name.startswith(_SHARED_MEMORY) else unlinked.mapped_on_disk
-            )
-            sizes[int(inode)] = max(sizes.get(int(inode), 0), int(offset, 16) + high - low)
-        for number in os.listdir(f"{process.folder}/fd"):
-            path = f"{process.folder}/fd/{number}"
+            is_in_memory = mapped.name.startswith(_SHARED_MEMORY)
+            sizes = unlinked.in_memory if is_in_memory else unlinked.mapped_on_disk
+            sizes[mapped.inode] = max(sizes.get(mapped.inode, 0), mapped.end_offset)
+        # A native sandbox ignores denied access. Here it is raised, since these files count as
+        # memory too, and `Usage` ends a container that stays unmeasurable.
+        for link, status in list_open_unlinked(process.folder, ignored=PROCESS_GONE_ERRORS):
+            if not stat.S_ISREG(status.st_mode):
+                continue
             with suppress(*PROCESS_GONE_ERRORS):
-                status = os.stat(path)
-                if status.st_nlink or not stat.S_ISREG(status.st_mode):
-                    continue
-                if os.readlink(path).startswith("/memfd:"):
+                if os.readlink(link).startswith("/memfd:"):
                     unlinked.in_memory[status.st_ino] = status.st_blocks * 512
                 elif status.st_dev != shared_device:
                     unlinked.open_on_disk[status.st_ino] = status.st_blocks * 512

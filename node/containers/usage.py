@@ -1,19 +1,20 @@
 """Measures a container's memory, CPU time and processes, and enforces their limits."""
 
-import os
 import time
 from collections import Counter
 from contextlib import suppress
 
 from econode.selling.calling import RunFailed, make_limit_failure
-from node.containers.processes import (
+from node.containers.processes import Process, Processes, UnlinkedFiles
+from node.containers.spec import Spec
+from node.machine.process_accounting import (
     PROCESS_GONE_ERRORS,
-    Process,
-    Processes,
-    UnlinkedFiles,
+    CpuTime,
+    count_other_bytes,
+    count_private_bytes,
+    count_private_share,
     read_sizes,
 )
-from node.containers.spec import Spec
 
 _SURVEY_PAUSE_S = 10.0
 """The longest interval between two surveys, which walk all page tables and open files."""
@@ -36,11 +37,9 @@ class Usage:
         self.runnable = 0
         """The number of processes that ran or waited for a core at the last poll."""
         self.unlinked_files = UnlinkedFiles({}, {}, {})
-        self._last_processes: dict[tuple[int, int], Process] = {}
+        self._cpu_time = CpuTime()
         self._denials = Counter[int]()
-        self._ended_ticks = self._double_counted_bytes = self._unlinked_bytes = (
-            self._polls_over_limit
-        ) = 0
+        self._double_counted_bytes = self._unlinked_bytes = self._polls_over_limit = 0
         self._survey_at_s = 0.0
 
     def poll(self, crowding: float = 1.0) -> None:
@@ -50,7 +49,7 @@ class Usage:
         """
         limits = self._spec.limits
         processes = list(self._processes.list_all())
-        self._update_cpu_time(processes)
+        self.cpu_s = self._cpu_time.update(processes)
         self.runnable = sum(process.state == b"R" for process in processes)
         if sum(process.threads for process in processes if process.pid != 1) > limits.processes_max:
             message = f"{self._spec.subject} started too many processes and threads"
@@ -67,30 +66,14 @@ class Usage:
             for pid in pid_by_session.values():
                 self._processes.lower_session_priority(pid)
 
-    def _update_cpu_time(self, processes: list[Process]) -> None:
-        """Update `cpu_s`, including the time of processes that have ended.
-
-        A parent inherits its children's time, unless it ignores SIGCHLD. Then each child counts
-        with its time at the last poll.
-        """
-        earlier = self._last_processes
-        self._last_processes = {
-            (process.pid, process.start_ticks): process for process in processes
-        }
-        self._ended_ticks += sum(
-            earlier[key].own_ticks for key in earlier.keys() - self._last_processes
-        )
-        reaped = sum(process.reaped_ticks for process in processes)
-        ticks = sum(process.own_ticks for process in processes) + max(reaped, self._ended_ticks)
-        self.cpu_s = max(self.cpu_s, ticks / os.sysconf("SC_CLK_TCK"))
-
     def _check_memory(self, processes: list[Process], crowding: float) -> None:
         private_bytes = {}
         other_bytes = self._processes.measure_dev_shm()
         for process in processes:
             sizes = read_sizes(f"{process.folder}/status")
-            private_bytes[process] = sizes.get(b"RssAnon", 0) + sizes.get(b"VmSwap", 0)
-            other_bytes += sizes.get(b"VmPTE", 0) + sizes.get(b"HugetlbPages", 0)
+            # Without RssShmem, unlike in a native sandbox: shared memory counts by its files.
+            private_bytes[process] = count_private_bytes(sizes)
+            other_bytes += count_other_bytes(sizes)
 
         def total_bytes() -> int:
             counted_once = max(
@@ -124,9 +107,7 @@ class Usage:
                 continue
             try:
                 shares = read_sizes(f"{process.folder}/smaps_rollup")
-                self._double_counted_bytes += (
-                    size - shares.get(b"Pss_Anon", 0) - shares.get(b"SwapPss", 0)
-                )
+                self._double_counted_bytes += size - count_private_share(shares)
                 with suppress(*PROCESS_GONE_ERRORS):
                     self._processes.add_unlinked_files(process, unlinked)
             except PermissionError:  # it is ending, or its program's file is unreadable

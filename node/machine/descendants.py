@@ -7,7 +7,8 @@ import subprocess
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterator
-from contextlib import suppress
+
+from econode.machine.process_stat import list_pids_with_parents
 
 _PR_SET_CHILD_SUBREAPER = 36
 
@@ -69,7 +70,4 @@ def _list_processes() -> Iterator[tuple[int, int]]:
             rows = [tuple(map(int, line.split())) for line in ps.communicate()[0].splitlines()]
         yield from ((pid, parent) for pid, parent in rows if pid != ps.pid)
         return
-    for name in filter(str.isdigit, os.listdir("/proc")):
-        with suppress(OSError, IndexError), open(f"/proc/{name}/stat", "rb") as file:
-            _, _, after_command = file.read().rpartition(b")")  # "state ppid ..."
-            yield int(name), int(after_command.split()[1])
+    yield from list_pids_with_parents()

@@ -9,10 +9,10 @@ import time
 from collections.abc import Iterator
 from contextlib import suppress
 
-_CPU_TIME_FIELDS = slice(11, 15)
-"""utime, stime, cutime and cstime, among the fields after the command in /proc/PID/stat."""
+from econode.machine.process_stat import TICKS_PER_S, read_stat
+
 _READ_BYTES = 1 << 16
-_TICK_NS = 10**9 // os.sysconf("SC_CLK_TCK")
+_TICK_NS = 10**9 // TICKS_PER_S
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
 
@@ -81,8 +81,8 @@ class HeldTime:
         ticks = 0
         for pid in self._processes:
             with suppress(OSError):
-                _, _, after_command = _read(f"/proc/{pid}/stat").rpartition(")")
-                ticks += sum(map(int, after_command.split()[_CPU_TIME_FIELDS]))
+                stat = read_stat(f"/proc/{pid}")
+                ticks += stat.own_ticks + stat.reaped_ticks
         return ticks
 
     def _read_threads(self) -> None:

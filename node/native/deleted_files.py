@@ -10,6 +10,11 @@ from collections.abc import Iterable, Iterator
 from contextlib import suppress
 from pathlib import Path
 
+from node.machine.process_accounting import (
+    PROCESS_GONE_ERRORS,
+    list_open_unlinked,
+    parse_mapped_file,
+)
 from node.native.folders import Reserve
 
 
@@ -52,29 +57,29 @@ class DeletedFiles:
         # Root in a container may be denied access. The check of the disk's free space (`Reserve`)
         # still catches such files.
         with suppress(OSError):
-            for link in (process / "fd").iterdir():
+            for link, status in list_open_unlinked(str(process), ignored=(OSError,)):
+                sizes[status.st_ino] = status.st_size  # counts even if readlink fails
+                # Unlike a container, a sandbox shares the machine's file systems, so only the
+                # path shows whether a file is the sandbox's.
                 with suppress(OSError):
-                    if (status := link.stat()).st_nlink == 0:
-                        sizes[status.st_ino] = status.st_size  # counts even if readlink fails
-                        if not os.readlink(bytes(link)).startswith(self._folders):
-                            del sizes[status.st_ino]
+                    if not os.readlink(os.fsencode(link)).startswith(self._folders):
+                        del sizes[status.st_ino]
         return sizes
 
     def _list_mapped(self, process: Path) -> Iterator[tuple[int, int]]:
         """For each mapping of a deleted file, the inode and the offset at which it ends."""
         for line in self._read_maps(process):
             if line.endswith(b" (deleted)\n"):
-                span, _, offset, _, inode, path = line.split(maxsplit=5)
-                if path.startswith(self._folders):
-                    low, high = (int(address, 16) for address in span.split(b"-"))
-                    yield int(inode), int(offset, 16) + high - low
+                mapped = parse_mapped_file(line)
+                if mapped.name.startswith(self._folders):
+                    yield mapped.inode, mapped.end_offset
 
     def _read_maps(self, process: Path) -> Iterator[bytes]:
         """Yield the lines of a process's /proc/PID/maps.
 
         The file that `__init__` opened is only a fallback, because it is empty after an exec.
         """
-        with suppress(FileNotFoundError, ProcessLookupError):
+        with suppress(*PROCESS_GONE_ERRORS):
             try:
                 with (process / "maps").open("rb") as maps:
                     yield from maps

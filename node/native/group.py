@@ -11,18 +11,24 @@ import signal
 import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from functools import partial
 from io import FileIO
 from typing import NamedTuple
 
-from node.native.confinement import call_libc
+from econode.machine.process_stat import read_proc_file, read_stat
+from node.machine.process_accounting import (
+    PROCESS_GONE_ERRORS,
+    CpuTime,
+    count_other_bytes,
+    count_private_bytes,
+    count_private_share,
+    parse_sizes,
+    read_sizes,
+)
+from node.native import pidfd
 
-_STATUS = re.compile(rb"\n(Threads|FDSize|RssAnon|RssShmem|VmSwap|VmPTE|HugetlbPages):\s+(\d+)")
-_PSS_FIELDS = re.compile(rb"\n(?:Pss_Anon|Pss_Shmem|SwapPss):\s+(\d+)")
-_ANONYMOUS = re.compile(rb"\n(Anonymous|Pss_Anon):\s+(\d+)")
+_COUNTS = re.compile(rb"\n(Threads|FDSize):\s+(\d+)")
 _FORKS = re.compile(rb"\nprocesses (\d+)")
-_PIDFD_SEND_SIGNAL = 424
-_PIDFD_OPEN = 434
-_TICKS_PER_S = os.sysconf("SC_CLK_TCK")
 _READ_BYTES = 1 << 16
 _END_POLL_S = 0.002
 _END_SECONDS_MAX = 30.0
@@ -73,27 +79,19 @@ def _find_group(pid: int) -> int | None:
 def open_signaller(pid: int, group: int) -> Iterator[Callable[[int], object]]:
     """Yield a function that signals the process `pid`, and no later one with the same id. Raises
     PermissionError if it is not in `group`, and another OSError if it has ended."""
-    pidfd = call_libc("find a process", "syscall", _PIDFD_OPEN, pid, 0)
+    descriptor = pidfd.open_process(pid)
     try:
         if os.getpgid(pid) != group:
             raise PermissionError(f"expected a process of the group {group}, got {pid}")
-        yield lambda signum: call_libc("signal", "syscall", _PIDFD_SEND_SIGNAL, pidfd, signum, 0, 0)
-    finally:
-        os.close(pidfd)
-
-
-def _read(path: str) -> bytes:
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        return os.read(descriptor, _READ_BYTES)
+        yield partial(pidfd.send_signal, descriptor)
     finally:
         os.close(descriptor)
 
 
 def _count_forks() -> int | None:
     """The number of processes and threads started since boot; None if the system hides it."""
-    with suppress(OSError), open("/proc/stat", "rb", buffering=0) as file:
-        if match := _FORKS.search(file.read()):
+    with suppress(OSError):
+        if match := _FORKS.search(read_proc_file("/proc/stat")):
             return int(match[1])
     return None
 
@@ -103,27 +101,24 @@ def _read_member(pid: int) -> Member:
 
     Raises FileNotFoundError or ProcessLookupError if the process has been reaped.
     """
-    stat = _read(f"/proc/{pid}/stat").rpartition(b")")[2].split()
-    status = {key: int(value) for key, value in _STATUS.findall(_read(f"/proc/{pid}/status"))}
-
-    state, parent = stat[:2]
-    user_ticks, system_ticks, reaped_user_ticks, reaped_system_ticks = map(int, stat[11:15])
-
-    def sum_bytes(*keys: bytes) -> int:
-        return sum(status.get(key, 0) for key in keys) << 10
-
+    stat = read_stat(f"/proc/{pid}")
+    status = read_proc_file(f"/proc/{pid}/status")
+    counts = {key: int(value) for key, value in _COUNTS.findall(status)}
+    sizes = parse_sizes(status)
     return Member(
         pid=pid,
-        parent=int(parent),
-        start_ticks=int(stat[19]),
-        has_memory=b"RssAnon" in status,
-        is_running=state not in b"ZX" or status[b"Threads"] > 1,  # Z: zombie, X: dead
-        threads=status[b"Threads"],
-        descriptors=status[b"FDSize"],
-        page_bytes=sum_bytes(b"RssAnon", b"RssShmem", b"VmSwap"),
-        other_bytes=sum_bytes(b"VmPTE", b"HugetlbPages"),
-        own_ticks=user_ticks + system_ticks,
-        reaped_ticks=reaped_user_ticks + reaped_system_ticks,
+        parent=stat.parent,
+        start_ticks=stat.start_ticks,
+        has_memory=b"RssAnon" in sizes,
+        is_running=not stat.has_ended or counts[b"Threads"] > 1,
+        threads=counts[b"Threads"],
+        descriptors=counts[b"FDSize"],
+        # Shared memory counts by its mapped pages. A container counts it by its files instead,
+        # since it has a /dev/shm of its own.
+        page_bytes=count_private_bytes(sizes) + sizes.get(b"RssShmem", 0),
+        other_bytes=count_other_bytes(sizes),
+        own_ticks=stat.own_ticks,
+        reaped_ticks=stat.reaped_ticks,
     )
 
 
@@ -132,10 +127,8 @@ def _read_pss_bytes(pid: int) -> int:
 
     Raises PermissionError for root in a container.
     """
-    try:
-        return sum(map(int, _PSS_FIELDS.findall(_read(f"/proc/{pid}/smaps_rollup")))) << 10
-    except (FileNotFoundError, ProcessLookupError):
-        return 0
+    shares = read_sizes(f"/proc/{pid}/smaps_rollup")
+    return count_private_share(shares) + shares.get(b"Pss_Shmem", 0)
 
 
 def _estimate_overlap(smaps: FileIO) -> int:
@@ -145,8 +138,8 @@ def _estimate_overlap(smaps: FileIO) -> int:
     divided by its proportional share (PSS) is at most the mean number of processes that share one
     of its pages.
     """
-    fields = dict(_ANONYMOUS.findall(os.pread(smaps.fileno(), _READ_BYTES, 0)))
-    anonymous, share = (int(fields.get(key, 0)) << 10 for key in (b"Anonymous", b"Pss_Anon"))
+    sizes = parse_sizes(os.pread(smaps.fileno(), _READ_BYTES, 0))
+    anonymous, share = sizes.get(b"Anonymous", 0), sizes.get(b"Pss_Anon", 0)
     return anonymous * anonymous // share - anonymous if share else 0
 
 
@@ -164,7 +157,7 @@ class ProcessGroup:
         self._last_fork_count: int | None = None
         self.members: list[Member] = []
         """The processes as of the last `poll`, the leader first."""
-        self._ended_ticks = self._ticks = 0
+        self._cpu_time = CpuTime()
         self._leader_smaps: FileIO | None = None
         if may_grow:
             with suppress(OSError):  # root in a container cannot open it later
@@ -196,7 +189,7 @@ class ProcessGroup:
     def _read_others(self) -> list[Member]:
         members = []
         for pid in self.list_others():
-            with suppress(FileNotFoundError, ProcessLookupError):
+            with suppress(*PROCESS_GONE_ERRORS):
                 members.append(_read_member(pid))
         return members
 
@@ -209,44 +202,33 @@ class ProcessGroup:
         leader = _read_member(self._leader)
         if not leader.has_memory:
             return None
-        earlier = {(member.pid, member.start_ticks): member for member in self.members}
+        earlier = {(member.pid, member.start_ticks) for member in self.members}
         self.members = [leader] if is_alone else [leader, *self._read_others()]
         self._kill_unmeasurable()
         sizes = {member.pid: member.page_bytes + member.other_bytes for member in self.members}
         memory_bytes = 0
         for member in self.members:
             # A child of vfork shows its parent's memory as its own, until it starts its program.
-            is_new = earlier.pop((member.pid, member.start_ticks), None) is None
+            is_new = (member.pid, member.start_ticks) not in earlier
             borrowed = sizes.get(member.parent, 0) if is_new else 0
             memory_bytes += max(0, sizes[member.pid] - borrowed)
-        self._ended_ticks += sum(member.own_ticks for member in earlier.values())
         return Usage(
             threads=sum(member.threads for member in self.members),
             descriptors=sum(member.descriptors for member in self.members[1:]),
             memory_bytes=memory_bytes,
-            cpu_s=self._update_cpu_ticks() / _TICKS_PER_S,
+            cpu_s=self._cpu_time.update(self.members),
         )
 
     def _kill_unmeasurable(self) -> None:
         """Kill processes whose first thread has ended, since Linux hides their memory use.
 
-        A process that is already exiting keeps its exit code.
+        A process that is already exiting keeps its exit code. (A container runs arbitrary programs,
+        so it measures such a process through another of its threads.)
         """
         for member in self.members:
             if member.is_running and not member.has_memory:
                 with suppress(OSError), open_signaller(member.pid, self._leader) as send:
                     send(signal.SIGKILL)
-
-    def _update_cpu_ticks(self) -> int:
-        """The group's CPU time so far, in clock ticks.
-
-        A parent inherits the time of the children that it reaps, unless it ignores SIGCHLD. In that
-        case each ended child counts with the time that it had at its last poll.
-        """
-        own = sum(member.own_ticks for member in self.members)
-        reaped = sum(member.reaped_ticks for member in self.members)
-        self._ticks = max(self._ticks, own + max(reaped, self._ended_ticks))
-        return self._ticks
 
     def measure_shared(self) -> int:
         """The memory of the members, with each shared page counted once. Blocks: the kernel walks

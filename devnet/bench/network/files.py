@@ -21,6 +21,7 @@ from devnet.bench.isolation import measure_isolated
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.bench.report import Recorder, Report
 from econode.formats.file_list import NamedFile
+from econode.machine.process_stat import TICKS_PER_S, read_stat
 
 _NAMES = ("source", "liar", "killed", "last")
 _MB = 1_000_000
@@ -125,8 +126,7 @@ def _copy(path: Path) -> float:
 
 
 def _read_cpu_s(lab: Lab, name: str) -> float:
-    fields = Path(f"/proc/{lab.nodes[name].pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    return read_stat(f"/proc/{lab.nodes[name].pid}").own_ticks / TICKS_PER_S
 
 
 def _read_peak_mb(lab: Lab, name: str) -> float:

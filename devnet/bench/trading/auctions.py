@@ -7,7 +7,6 @@ of one consensus round: an auction takes four (opening, committing to bids, reve
 certificate). CPU time does not depend on the machine's other load.
 """
 
-import os
 import queue
 import tempfile
 import threading
@@ -23,6 +22,7 @@ from devnet.founding import Settings as Settings
 from devnet.founding import found, generate_keys, write_home
 from devnet.manifest import choose_addresses
 from devnet.processes import run_homes
+from econode.machine.process_stat import TICKS_PER_S, read_stat
 from identity.keys import PrivateKey
 from node.client.client import NodeClient, connect
 from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
@@ -251,14 +251,13 @@ def wait_connected(home: Home, others: int) -> NodeClient:
 
 
 def read_cpu_ms(homes: Sequence[Home]) -> float:
-    """Processor time of all nodes so far (proc(5), /proc/PID/stat: fields 14 and 15, in ticks)."""
+    """Processor time of all nodes so far, in milliseconds."""
     ticks = 0
     for home in homes:
         info = home.load_info()
         if info is not None:
-            fields = Path(f"/proc/{info.pid}/stat").read_text().rpartition(")")[2].split()
-            ticks += int(fields[11]) + int(fields[12])
-    return ticks * 1000 / os.sysconf("SC_CLK_TCK")
+            ticks += read_stat(f"/proc/{info.pid}").own_ticks
+    return ticks * 1000 / TICKS_PER_S
 
 
 def compute_p99(values: Sequence[float]) -> float:
