@@ -30,6 +30,7 @@ from econode.legacy.services import get_service
 serve_former_names(
     "node.agents.findings",
     "node.api.checks",
+    "node.api.guard",
     "node.api.idempotency",
     "node.audit.pruner",
     "node.links.link",

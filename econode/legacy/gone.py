@@ -1,4 +1,4 @@
-"""Constants and functions that were removed from Econode without a replacement.
+"""Constants, functions and classes that were removed from Econode without a replacement.
 
 They are kept only so that programs written for earlier releases can still import them, with a
 DeprecationWarning. Econode itself uses none of them.
@@ -37,6 +37,16 @@ CONTENT_ADDRESSED = frozenset({"/v1/blobs", "/v1/blobs/several"})
 UNKEPT = CONTENT_ADDRESSED | {"/v1/hooks", "/v1/tokens"}
 OF_ACTORS = frozenset(f"/v1/actors{end}" for end in ("", "/call", "/send", "/move", "/stop"))
 RENEWED = "/v1/offers"
+
+
+class Bucket:
+    """A token bucket: `node.links.rate.RateLimit`, with other names for its parameters."""
+
+    def __init__(self, rate: float, size: int) -> None:
+        self._limit = load("node.links.rate:RateLimit")(rate, size)
+
+    def take(self, now_s: float) -> bool:
+        return bool(self._limit.take(now_s))
 
 
 def check_range(field: str, value: int, least: int, most: int) -> None:

@@ -17,6 +17,7 @@ from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
 from node.grants.words import explain_origin, unauthorised
+from node.links.rate import RateLimit
 from node.problem import Problem
 from node.routes.route import CALLS, MODEL_APIS
 from node.schemas.answer import CHANGES
@@ -54,25 +55,6 @@ class Limits:
     uploads: int = UPLOADS_MAX
 
 
-class Bucket:
-    """A token bucket that refills at `rate` per second, and holds at most `size`."""
-
-    def __init__(self, rate: float, size: int) -> None:
-        self._rate = rate
-        self._size = size
-        self._level = float(size)
-        self._refilled_at = 0.0
-
-    def take(self, now_s: float) -> bool:
-        """Take one token, and return whether there was one. `now_s` is a monotonic time."""
-        self._level = min(self._size, self._level + (now_s - self._refilled_at) * self._rate)
-        self._refilled_at = now_s
-        if self._level < 1:
-            return False
-        self._level -= 1
-        return True
-
-
 @dataclass(frozen=True, slots=True)
 class Hosts:
     """The accepted Host headers: the loopback's and, if `remote`, IP addresses and `names` too.
@@ -108,7 +90,7 @@ class Lane:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._bucket = Bucket(limits.requests_per_s, limits.burst)
+        self._rate_limit = RateLimit(limits.requests_per_s, limits.burst)
         self.in_flight = 0
         self.uploads = trio.CapacityLimiter(limits.uploads)
 
@@ -122,7 +104,7 @@ class Lane:
         slots = max(1, limits.in_flight * 3 // 4) if method in CHANGES else limits.in_flight
         if self.in_flight >= slots:
             detail = f"the API is busy: {slots} requests are in progress"
-        elif not self._bucket.take(trio.current_time()):
+        elif not self._rate_limit.take(trio.current_time()):
             detail = (
                 f"the API's rate limit is exceeded: more than {limits.requests_per_s:g} requests a"
                 " second"

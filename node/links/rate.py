@@ -13,10 +13,10 @@ class RateLimit:
         self._per_second = per_second
         self._burst = burst
         self._tokens = float(burst)
-        self._updated_at = 0.0
+        self._updated_at: float | None = None
 
     def take(self, now: float) -> bool:
-        if self._updated_at:
+        if self._updated_at is not None:
             self._tokens = min(
                 self._burst, self._tokens + (now - self._updated_at) * self._per_second
             )

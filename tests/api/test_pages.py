@@ -8,7 +8,7 @@ import trio
 
 from identity import keys
 from node.api import guard as api_guard
-from node.api.guard import TARGET_BYTES_MAX, Bucket, Limits
+from node.api.guard import TARGET_BYTES_MAX, Limits
 from node.api.server import Api, bind
 from node.pages import cut_page
 from node.problem import Problem
@@ -91,13 +91,6 @@ async def test_a_client_asks_for_a_list_until_it_is_whole(served):
 async def test_a_cursor_of_what_has_gone_says_so(served):
     answer = await served.client.get("/v1/peers", params={"cursor": "nobody"})
     assert (answer.status_code, answer.json()["type"]) == (409, "urn:econode:problem:cursor-gone")
-
-
-def test_a_bucket_lets_its_rate_through():
-    bucket = Bucket(rate=10, size=5)
-    assert [bucket.take(100.0) for _ in range(6)] == [True] * 5 + [False]
-    assert [bucket.take(100.25) for _ in range(3)] == [True, True, False]
-    assert [bucket.take(200.0) for _ in range(6)] == [True] * 5 + [False]
 
 
 async def _serve(served, nursery, limits):

@@ -2,6 +2,7 @@
 
 import itertools
 
+import pytest
 import trio
 
 from node.links.rate import RateLimit, Sharing, Turnstile
@@ -11,6 +12,21 @@ def test_after_a_burst_so_many_a_second_pass():
     limit = RateLimit(2.0, 3)
     assert [limit.take(1.0) for _ in range(4)] == [True] * 3 + [False]
     assert [limit.take(2.0) for _ in range(3)] == [True] * 2 + [False]
+
+
+@pytest.mark.parametrize("start", [-100.0, 0.0, 100.0])
+def test_a_bucket_refills_up_to_its_burst_wherever_the_clock_starts(start):
+    limit = RateLimit(10, 5)
+    assert [limit.take(start) for _ in range(6)] == [True] * 5 + [False]
+    assert [limit.take(start + 0.25) for _ in range(3)] == [True, True, False]
+    assert [limit.take(start + 100) for _ in range(6)] == [True] * 5 + [False]
+
+
+def test_the_apis_former_bucket_still_works():
+    with pytest.warns(DeprecationWarning, match="Bucket is now"):
+        from node.api.guard import Bucket
+    bucket = Bucket(rate=10, size=1)
+    assert [bucket.take(now_s=now) for now in (1.0, 1.0, 2.0)] == [True, False, True]
 
 
 async def test_one_task_passes_at_each_turn_of_the_loop():
