@@ -11,15 +11,19 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
+from econode.machine.databases import Format, NewerFormat, open_database
 from econode.problem import Problem
 
-_SCHEMA = """
-PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
-CREATE TABLE IF NOT EXISTS notes (
-    topic TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, written_s REAL NOT NULL,
-    PRIMARY KEY (topic, key)
-);
-"""
+_FORMAT = Format(
+    version=1,
+    pragmas="PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;",
+    tables=(
+        """CREATE TABLE IF NOT EXISTS notes (
+            topic TEXT NOT NULL, key BLOB NOT NULL, value BLOB NOT NULL, written_s REAL NOT NULL,
+            PRIMARY KEY (topic, key)
+        )""",
+    ),
+)
 EMPTY_TOPIC = "delivered empty"
 """The fingerprints of the files and folders that have arrived only because they were empty."""
 _TOKEN_MARK = " of token "
@@ -54,8 +58,7 @@ class History:
             if not self._path.is_absolute():
                 raise OSError("this user has no cache folder")
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._db = sqlite3.connect(self._path, timeout=60, check_same_thread=False)
-            self._db.executescript(_SCHEMA)
+            self._db = open_database(self._path, _FORMAT, timeout_s=60)
             with self._db:
                 ages = _JOB_KEPT_SECONDS, _UNFETCHED_KEPT_SECONDS
                 self._db.execute(_EXPIRE, [time.time() - age for age in ages])
@@ -128,6 +131,11 @@ class History:
         try:
             with self._lock:
                 yield
+        except NewerFormat as error:
+            detail = f"the record of this folder's commands cannot be used: {error.detail}"
+            raise Problem(
+                "newer-history", detail, where=str(error.path), remedy=error.remedy
+            ) from None
         except (OSError, sqlite3.Error) as error:
             detail = f"the record of this folder's commands cannot be used: {error}"
             remedy = "free some space, delete the file, or name another folder in ECONODE_CACHE"

@@ -3,23 +3,27 @@ file `a2a.sqlite3` in the node's home directory."""
 
 import hashlib
 import os
-import sqlite3
 import weakref
 from dataclasses import dataclass
 from pathlib import Path
 
+from econode.machine.databases import Format, open_database
 from econode.work import FINAL_STATES
 
 FILE = "a2a.sqlite3"
 TASKS_MAX = 100_000
 """The most tasks that are remembered per token; the oldest are forgotten first."""
-_SCHEMA = """
-CREATE TABLE IF NOT EXISTS tasks (
-    holder BLOB NOT NULL, task TEXT NOT NULL, number INTEGER NOT NULL, context TEXT NOT NULL,
-    state TEXT NOT NULL, changed_ms INTEGER NOT NULL, PRIMARY KEY (holder, task));
-CREATE INDEX IF NOT EXISTS by_change ON tasks (holder, changed_ms, number);
-CREATE INDEX IF NOT EXISTS by_number ON tasks (holder, number);
-"""
+FORMAT = Format(
+    version=1,
+    tables=(
+        """CREATE TABLE IF NOT EXISTS tasks (
+            holder BLOB NOT NULL, task TEXT NOT NULL, number INTEGER NOT NULL,
+            context TEXT NOT NULL, state TEXT NOT NULL, changed_ms INTEGER NOT NULL,
+            PRIMARY KEY (holder, task))""",
+        "CREATE INDEX IF NOT EXISTS by_change ON tasks (holder, changed_ms, number)",
+        "CREATE INDEX IF NOT EXISTS by_number ON tasks (holder, number)",
+    ),
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,15 +40,15 @@ class TaskBook:
     """The database that records which API token submitted each A2A task. It is in the node's home
     directory or, if there is none, in memory.
 
-    Tokens are stored only as hashes. Methods raise sqlite3.Error and OSError.
+    Tokens are stored only as hashes. Methods raise sqlite3.Error and OSError; the constructor also
+    raises NewerFormat.
     """
 
     def __init__(self, home: Path | None = None) -> None:
         if home is not None:
             os.close(os.open(home / FILE, os.O_CREAT | os.O_RDWR, 0o600))
-        self._db = sqlite3.connect(home / FILE if home else ":memory:", check_same_thread=False)
+        self._db = open_database(home / FILE if home else None, FORMAT)
         weakref.finalize(self, self._db.close)
-        self._db.executescript(_SCHEMA)
 
     def add(self, token: str, task: str, context: str, now_ms: int) -> None:
         """Record which API token submitted a task. A task that is already recorded is left

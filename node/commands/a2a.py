@@ -85,9 +85,17 @@ def _open_task_store(home: Path) -> "TaskBook":
     import sqlite3
 
     from econode.gateways.a2a_tasks import FILE, TaskBook
+    from econode.machine.databases import NewerFormat
 
     try:
         return TaskBook(home)
+    except NewerFormat as error:
+        raise Problem(
+            "newer-a2a-tasks",
+            f"the list of A2A tasks cannot be opened: {error.detail}",
+            where=str(error.path),
+            remedy=error.remedy,
+        ) from None
     except (sqlite3.Error, OSError) as error:
         raise Problem(
             "bad-home",

@@ -9,16 +9,26 @@ from pathlib import Path
 
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, make_key, split_keys
+from econode.machine.databases import Format, NewerFormat, open_database
 from identity.errors import InvalidBytes
 
-_SCHEMA = """
-PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;
-PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
-PRAGMA journal_size_limit = 33554432;
-CREATE TABLE IF NOT EXISTS chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL);
-CREATE TABLE IF NOT EXISTS manifests (recipe BLOB PRIMARY KEY, used_s REAL NOT NULL);
-"""
+_FORMAT = Format(
+    version=1,
+    pragmas="""
+        PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;
+        PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
+        PRAGMA journal_size_limit = 33554432;
+    """,
+    tables=(
+        "CREATE TABLE IF NOT EXISTS chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL)",
+        "CREATE TABLE IF NOT EXISTS manifests (recipe BLOB PRIMARY KEY, used_s REAL NOT NULL)",
+    ),
+)
 _KEYS_PER_QUERY = 500
+
+
+class NewerStore(OSError):
+    """A newer release has written the store. Its message includes the remedy."""
 
 
 class ChunkStore:
@@ -36,10 +46,11 @@ class ChunkStore:
         try:
             with self._lock:
                 if self._db is None:
-                    self._db = sqlite3.connect(self._path, check_same_thread=False)
-                    self._db.executescript(_SCHEMA)
+                    self._db = open_database(self._path, _FORMAT)
                 with self._db:
                     yield self._db
+        except NewerFormat as error:
+            raise NewerStore(0, f"{error.detail}; {error.remedy} on the seller's machine") from None
         except sqlite3.Error as error:
             self.close()
             raise OSError(0, f"its store of files has failed: {error}") from None

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from econode.errors import Error
 from econode.jobs.record import InputLocation
+from econode.machine.databases import Format, NewerFormat, open_database
 from econode.pool.calls import OWN, Call, Outcome
 from econode.pool.progress import warn
 from econode.pool.scheduling.model import BY_BUYER, TRUSTED, UNCHECKED
@@ -28,14 +29,17 @@ CHECK_RANKS = {"none": 1, "spot": 2, TRUSTED: 2, BY_BUYER: 2, "all": 3, OWN: 4}
 
 A result is reused only if its checks rank at least as high as the requested ones.
 """
-_SCHEMA = """
-PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
-CREATE TABLE IF NOT EXISTS calls (
-    key BLOB PRIMARY KEY, checks TEXT NOT NULL, tolerance REAL NOT NULL, used_s INTEGER NOT NULL,
-    task TEXT NOT NULL, number INTEGER NOT NULL, count INTEGER NOT NULL, executor TEXT,
-    files TEXT, body BLOB
-);
-"""
+_FORMAT = Format(
+    version=1,
+    pragmas="PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;",
+    tables=(
+        """CREATE TABLE IF NOT EXISTS calls (
+            key BLOB PRIMARY KEY, checks TEXT NOT NULL, tolerance REAL NOT NULL,
+            used_s INTEGER NOT NULL, task TEXT NOT NULL, number INTEGER NOT NULL,
+            count INTEGER NOT NULL, executor TEXT, files TEXT, body BLOB
+        )""",
+    ),
+)
 
 
 class Cache:
@@ -55,16 +59,18 @@ class Cache:
         self._lock = threading.Lock()
         try:
             folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-            self._db = sqlite3.connect(
-                folder / "calls.sqlite3", timeout=60, isolation_level=None, check_same_thread=False
+            self._db = open_database(
+                folder / "calls.sqlite3", _FORMAT, timeout_s=60, isolation_level=None
             )
-            self._db.executescript(_SCHEMA)
             oldest_s = time.time() - UNUSED_SECONDS_MAX
             for (key,) in self._execute(
                 "SELECT key FROM calls WHERE used_s < ? AND files != '[]'", oldest_s
             ):
                 shutil.rmtree(folder / key.hex(), ignore_errors=True)
             self._execute("DELETE FROM calls WHERE used_s < ?", oldest_s)
+        except NewerFormat as error:
+            detail = f"the cache of results cannot be opened: {error.detail}"
+            raise Error("newer-cache", detail, str(error.path), error.remedy) from None
         except (OSError, sqlite3.Error) as error:
             detail = f"the cache of results cannot be opened: {error}"
             raise Error("cache-unusable", detail, str(folder), "delete the folder") from None

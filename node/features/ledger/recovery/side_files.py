@@ -12,6 +12,8 @@ from contextlib import closing
 import trio
 from msgspec.structs import replace
 
+from econode.gateways import a2a_tasks
+from econode.machine.databases import NewerFormat, open_database
 from node.feature import Cut, Rewinder, load_features
 from node.features.ledger.recovery.record import write_record
 from node.features.ledger.recovery.splits import Splits
@@ -23,7 +25,6 @@ from node.services.trading import CATCHING_UP, may_lack_own_operations
 
 logger = logging.getLogger("econode.recovery")
 
-_A2A_FILE = "a2a.sqlite3"
 _POLL_SECONDS = 0.1
 
 
@@ -32,11 +33,11 @@ class _A2aTasks:
 
     async def rewind(self, cut: Cut) -> None:
         node = cut.place.node
-        path = node.home.path / _A2A_FILE
+        path = node.home.path / a2a_tasks.FILE
         if not (cut.is_exact and path.exists()):
             return
         is_log_whole = await cut.is_log_whole()
-        with closing(sqlite3.connect(path)) as db, db:
+        with closing(open_database(path, a2a_tasks.FORMAT)) as db, db:
             lost = []
             for (task,) in db.execute("SELECT task FROM tasks").fetchall():
                 rows = [
@@ -52,7 +53,7 @@ class _A2aTasks:
 
 def list_rewinders() -> dict[str, type[Rewinder]]:
     """The files that refer to the ledger, each with the class of the service that rewinds it."""
-    rewinders: dict[str, type[Rewinder]] = {"grants.sqlite3": GrantBook, _A2A_FILE: _A2aTasks}
+    rewinders: dict[str, type[Rewinder]] = {"grants.sqlite3": GrantBook, a2a_tasks.FILE: _A2aTasks}
     for feature in load_features():
         rewinders |= {
             name: service
@@ -88,10 +89,12 @@ class SideFiles:
         for name, service in list_rewinders().items():
             try:
                 await self._node.services[service].rewind(cut)
-            except (Problem, sqlite3.Error) as error:
+            except (Problem, NewerFormat, sqlite3.Error) as error:
+                is_newer = isinstance(error, NewerFormat)  # its message includes the remedy
+                remedy = "" if is_newer else "; stop the node, and move the file away"
                 self._alarms[name] = (
                     f"{name} may still refer to the history that was given up at position"
-                    f" {cut.position}: {error}; stop the node, and move the file away"
+                    f" {cut.position}: {error}{remedy}"
                 )
                 logger.error("%s", self._alarms[name], extra=about("file_not_rewound", file=name))
         if cut.is_exact:

@@ -12,6 +12,7 @@ from typing import Literal, TypeVar
 import msgspec
 import trio
 
+from econode.machine.databases import Format, NewerFormat, open_database
 from node.machine.beat import await_beat
 from node.place import NodeContext
 
@@ -19,12 +20,17 @@ FOLDER = "commands"
 Kind = Literal["sale", "order", "run", "member", "use", "surcharge", "cover", "sweep", "inputs"]
 Key = tuple[Kind, bytes, bytes]
 """A record's kind, the other account, and an id that is unique for that account."""
-_SCHEMA = """
-PRAGMA auto_vacuum = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0;
-PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
-CREATE TABLE IF NOT EXISTS records (
-    kind TEXT, peer BLOB, id BLOB, data BLOB NOT NULL, PRIMARY KEY (kind, peer, id));
-"""
+_FORMAT = Format(
+    version=1,
+    pragmas="""
+        PRAGMA auto_vacuum = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0;
+        PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
+    """,
+    tables=(
+        """CREATE TABLE IF NOT EXISTS records (
+            kind TEXT, peer BLOB, id BLOB, data BLOB NOT NULL, PRIMARY KEY (kind, peer, id))""",
+    ),
+)
 _WHERE_KEY = "WHERE kind = ? AND peer = ? AND id = ?"
 _T = TypeVar("_T")
 
@@ -80,8 +86,9 @@ class RunStore:
         try:
             return await self._select(type_, "WHERE kind = ? ORDER BY rowid", (kind,))
         except OSError as error:
+            if not self.is_unreadable:  # a newer format has its own remedy
+                self._error = f"cannot be read: {error.strerror}; fix or delete it, and restart"
             self.is_unreadable = True
-            self._error = f"cannot be read: {error.strerror}; fix or delete it, and restart"
             return []
 
     async def run(self) -> None:
@@ -148,10 +155,13 @@ class RunStore:
         try:
             if self._db is None:
                 self.folder.mkdir(mode=0o700, exist_ok=True)
-                self._db = sqlite3.connect(self._path, check_same_thread=False)
-                self._db.executescript(_SCHEMA)
+                self._db = open_database(self._path, _FORMAT)
             with self._db:
                 yield self._db
+        except NewerFormat as error:
+            self.is_unreadable = True
+            self._error = f"cannot be read: {error}"
+            raise OSError(0, "its queue cannot be read") from None
         except sqlite3.Error as error:
             self.close()
             raise OSError(0, str(error)) from None
