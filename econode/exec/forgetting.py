@@ -15,6 +15,7 @@ from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
 from econode.folders.consent import SELLERS_TOPIC
 from econode.folders.history import History
 from econode.formats.commands.messages import Done, Forget, Probe
+from econode.formats.commands.revisions import SellerAbilities
 from econode.problem import Problem
 
 _TIMEOUT_SECONDS = 15.0
@@ -94,7 +95,8 @@ def _forget_root(seller: Seller, root: str) -> None:
                 raise seller.make_problem("it is storing other files; try again later")
             time.sleep(_RETRY_SECONDS)
     except Problem:
-        if not seller.with_timeout(0).ask(Probe(b"", path, "", b""), Done).revision:
+        terms = seller.with_timeout(0).ask(Probe(b"", path, "", b""), Done)
+        if not SellerAbilities.from_revision(terms.revision).can_forget:
             detail = "its release is too old for this; it deletes unused files after a week"
             raise seller.make_problem(detail) from None
         raise

@@ -27,14 +27,13 @@ from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment, pack
 from econode.formats.commands.manifest import count_bytes, list_parents
 from econode.formats.commands.messages import (
-    REVISION,
-    REVISION_OF_QUEUE,
     Done,
     Forget,
     Order,
     Probe,
 )
 from econode.formats.commands.queue_messages import NO_BID
+from econode.formats.commands.revisions import REVISION, SellerAbilities
 from econode.problem import Problem
 from econode.project.filtering import is_environment
 from econode.project.target import Target
@@ -45,7 +44,6 @@ from econode.schemas.jobs import (
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import DAY_MS, format_cost, format_count, render_duration
 
-_REVISION_OF_TOOLS = 2
 _SIZE_TOPIC = "size"
 _SIZE_STEP_BYTES = 1 << 20
 _TOO_OLD = "its release is too old for {}; its owner can upgrade"
@@ -134,14 +132,12 @@ class Launch:
         probe = Probe(os.fsencode(needed), self.consent.working_folder, machine, description)
         self._probe(bid, probe)
         self._check_queue_options(seller)
-        if self.has_queue(bid.peer):
+        abilities = self.get_abilities(bid.peer)
+        if abilities.has_queue:
             self._rates[bid.peer] = round(1_000 * bid.rate)
-        if (
-            not self.terms[bid.peer].revision
-            and self.consent.make_scope(()).list_outside_includes()
-        ):
+        if not abilities.mounts_includes and self.consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
-        if self.terms[bid.peer].revision < _REVISION_OF_TOOLS and self.options.tools:
+        if not abilities.installs_tools and self.options.tools:
             raise seller.make_problem(_TOO_OLD.format("--with"))
 
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
@@ -160,22 +156,23 @@ class Launch:
             self.consent.make_scope([*roots, *agreed]), self._targets[bid.peer]
         )
 
-    def has_queue(self, peer: str) -> bool:
-        """Whether a checked seller stores its queue, and lends idle cores."""
-        return self.terms[peer].revision >= REVISION_OF_QUEUE
+    def get_abilities(self, peer: str) -> SellerAbilities:
+        """The abilities of a checked seller's release."""
+        return SellerAbilities.from_revision(self.terms[peer].revision)
 
     def _check_queue_options(self, seller: Seller) -> None:
         options = self.options
-        typed = {
-            "--gpus": options.gpus,
-            "--time": options.time_limit_s,
-            "--retry": options.may_retry,
-            "--tty": options.has_terminal,
-            "--port": options.ports,
-            "--urgent": options.bid > NO_BID,
+        abilities = self.get_abilities(seller.peer)
+        is_unsupported = {
+            "--gpus": bool(options.gpus) and not abilities.has_queue,
+            "--time": bool(options.time_limit_s) and not abilities.has_queue,
+            "--retry": options.may_retry and not abilities.has_queue,
+            "--tty": options.has_terminal and not abilities.has_streams,
+            "--port": bool(options.ports) and not abilities.has_streams,
+            "--urgent": options.bid > NO_BID and not abilities.has_queue,
         }
-        for name, value in typed.items():
-            if value and not self.has_queue(seller.peer):
+        for name in is_unsupported:
+            if is_unsupported[name]:
                 raise seller.make_problem(_TOO_OLD.format(name))
         terms = self.terms[seller.peer]
         if (options.gpus or 0) > terms.gpus:
@@ -194,7 +191,7 @@ class Launch:
         if limit_s := self.options.time_limit_s or terms.time_limit_s:
             limit = render_duration(1_000 * limit_s)
             yield f"{seller.name} sends TERM after {limit} of run time, and kills a minute later"
-        elif not self.has_queue(seller.peer):
+        elif not self.get_abilities(seller.peer).has_queue:
             yield f"{seller.name} has an older release: by default it kills a command after a day"
         if self.options.bid > NO_BID and self._rates[seller.peer]:
             multiple = f"{self.options.bid / NO_BID:g} times the rate"
@@ -264,7 +261,7 @@ class Launch:
         packages = {
             Extra(ExtraKind.PACKAGE, name.encode())
             for bid in bids
-            if self.terms[bid.peer].revision
+            if self.get_abilities(bid.peer).mounts_includes
             for name in self._capture_widest(bid).carried
         }
         self.consent.proposed |= packages
@@ -287,7 +284,7 @@ class Launch:
         self.consent.note_root(self.shipment.scope.root)
         for bid in bids:
             self._environments[bid.peer] = self._pack_environment(bid)
-            if not self.terms[bid.peer].revision:
+            if not self.get_abilities(bid.peer).keeps_cache:
                 self.display.print_status(
                     f"{self.make_seller(bid).name} has an older release: it keeps no ~/.cache,"
                     " and drops what the command writes outside the project"
@@ -334,7 +331,7 @@ class Launch:
 
     def _pack_environment(self, bid: CommandBid) -> Environment:
         scope = self.shipment.scope
-        if not self.terms[bid.peer].revision:
+        if not self.get_abilities(bid.peer).mounts_includes:
             return self._packer.pack(
                 scope, self._targets[bid.peer], (), "the seller's release is too old"
             )
@@ -377,10 +374,10 @@ class Launch:
     def upload_surroundings(self, seller: Seller) -> bytes:
         """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
         shipment = self.shipment
-        is_current = self.terms[seller.peer].revision > 0
-        if self.options.has_fresh_cache and is_current:
+        abilities = self.get_abilities(seller.peer)
+        if self.options.has_fresh_cache and abilities.can_forget:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
-        if including.list_mounts(shipment) and not is_current:
+        if including.list_mounts(shipment) and not abilities.mounts_includes:
             raise seller.make_problem(_TOO_OLD.format(_OUTSIDE_INCLUDES))
         environment = self._environments[seller.peer]
         included = [*shipment.scan.list_included(), *environment.entries.values()]
@@ -398,7 +395,7 @@ class Launch:
         pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
         words = tuple(map(os.fsencode, argv))
         working_folder = shipment.baseline.terms.working_folder
-        if working_folder and not self.terms[seller.peer].revision:
+        if working_folder and not self.get_abilities(seller.peer).starts_in_subfolder:
             words = (*_START_IN_SUBFOLDER, working_folder, *words)
             working_folder = b""
         environment = self._environments[seller.peer]

@@ -33,7 +33,7 @@ from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.folders.scope import is_within
 from econode.formats.commands.manifest import list_parents
-from econode.formats.commands.messages import REVISION_OF_QUEUE
+from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.streams import Open
 from econode.machine.cache_folder import find_cache
 from econode.problem import Problem
@@ -76,7 +76,7 @@ def _find_running(link: Link, job: JobShown) -> RemoteCommand:
         )
     command = _find_command(link, job)
     progress = command.poll(OFFSET_PAST_LOG_END)
-    if progress.revision < REVISION_OF_QUEUE:
+    if not SellerAbilities.from_revision(progress.revision).has_streams:
         raise command.seller.make_problem("its release is too old for shells and ports")
     if progress.phase:
         link.display.print_status(f"{command.seller.name}: {progress.phase}")

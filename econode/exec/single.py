@@ -69,7 +69,7 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     launch.prepare([bid])
     launch.probes.remember(launch.shipment.project.history, bid.peer)
     seller = launch.make_seller(bid)
-    borrows = launch.options.cores is None and launch.has_queue(bid.peer)
+    borrows = launch.options.cores is None and launch.get_abilities(bid.peer).lends_idle_cores
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
     terms = _describe_terms(bid.rate, cores, borrows)
@@ -137,7 +137,8 @@ def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
         included = launch.upload_surroundings(seller)
         entries = launch.shipment.entries.values()
         source = launch.shipment.open_chunks
-        history = launch.shipment.project.history if launch.has_queue(seller.peer) else None
+        may_enclose = launch.get_abilities(seller.peer).stores_offered_chunks
+        history = launch.shipment.project.history if may_enclose else None
         return transfer.upload(seller, entries, source, launch.display, history), included
 
     for _ in range(_SCANS_MAX - 1):

@@ -1,7 +1,8 @@
 """The requests that a buyer's `econode exec` sends to a seller, and their responses.
 
 Each is MessagePack in one Zstandard frame, and safe to repeat. The command itself is bought as a
-run (`protocols.calls`), whose input is an `Order` and whose output is an `Outcome`.
+run (`protocols.calls`), whose input is an `Order` and whose output is an `Outcome`. The module
+`revisions` says what a `revision` stands for.
 """
 
 import hashlib
@@ -34,9 +35,6 @@ FEATURE = "commands"
 INTERACTIVE_FEATURE = "terminals"
 WARE = hashlib.sha256(b"econode/commands/1").digest()
 """The id under which sellers offer to run commands."""
-REVISION = 3
-"""What this release understands. Release 0.4.0 has revision 0, and ignores later fields."""
-REVISION_OF_QUEUE = 3
 TERM_SECONDS = 60
 """The time between TERM and a planned kill."""
 SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100

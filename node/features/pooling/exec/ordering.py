@@ -16,8 +16,6 @@ from econode.exec.environment import read_target
 from econode.exec.launch import explain_no_seller
 from econode.exec.remote import OFFSET_PAST_LOG_END, encode_purchase
 from econode.formats.commands.messages import (
-    REVISION,
-    REVISION_OF_QUEUE,
     WARE,
     Done,
     Order,
@@ -25,6 +23,7 @@ from econode.formats.commands.messages import (
     Probe,
     Progress,
 )
+from econode.formats.commands.revisions import REVISION, SellerAbilities
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
 from econode.text.json_text import make_printable
@@ -161,7 +160,7 @@ class CommandOrders:
         may_bring_program = order.tools or "/" in order.argv[0]
         program = b"" if may_bring_program else order.argv[0].encode()
         terms = await seller.request(Probe(program, _locate(order), "", b""), Done)
-        if terms.revision < REVISION_OF_QUEUE:
+        if not SellerAbilities.from_revision(terms.revision).has_queue:
             raise seller.make_problem("its release is too old for this route")
         if order.gpus > terms.gpus:
             raise seller.make_problem(f"it gives you {terms.gpus} of {order.gpus} GPUs")

@@ -12,8 +12,9 @@ import msgspec
 import trio
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
+from econode.formats.commands.messages import WARE, Order, Outcome
 from econode.formats.commands.queue_messages import Member
+from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
@@ -267,7 +268,7 @@ class CommandRunner:
 
 def _is_interactive(order: Order) -> bool:
     """Whether its buyer could open a shell or a port."""
-    return order.revision >= REVISION_OF_QUEUE and not order.is_one_of_many
+    return BuyerAbilities.from_revision(order.revision).opens_streams and not order.is_one_of_many
 
 
 async def _name_first_port(run: HostedRun, container: Container) -> None:

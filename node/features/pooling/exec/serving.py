@@ -43,6 +43,7 @@ from econode.formats.commands.queue_messages import (
     Withdraw,
     Withdrawn,
 )
+from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.states import RunState
 from econode.formats.commands.streams import Segment, StreamRequest
 from identity.errors import InvalidBytes, InvalidSchema
@@ -142,7 +143,7 @@ class CommandServer:
         return Done(
             gpus=len(grants.gpus),
             time_limit_s=math.ceil(self._runner.time_limit_s),
-            revision=messages.REVISION,
+            revision=REVISION,
             glibc=target.glibc,
             has_gpu=target.has_gpu,
             channels=target.channels,
@@ -270,7 +271,7 @@ class CommandServer:
             outcome,
             is_queued=command.state is RunState.QUEUED,
             chunks=chunks,
-            revision=messages.REVISION,
+            revision=REVISION,
         )
 
     async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:

@@ -11,8 +11,9 @@ import trio
 
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.messages import REVISION_OF_QUEUE, WARE, Order, Outcome
+from econode.formats.commands.messages import WARE, Order, Outcome
 from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESERVE, Add
+from econode.formats.commands.revisions import BuyerAbilities
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
@@ -126,7 +127,7 @@ class CommandSales(StoredWare):
         work.data = b""  # from now on it is on disk
         order: Order = messages.decode(data, Order)
         _check_order(order)
-        if order.revision >= REVISION_OF_QUEUE:
+        if BuyerAbilities.from_revision(order.revision).renews_tab:
             call.hold_tab()
         record = self._make_record(call, head, order)
         if refusal := self._find_refusal(work.buyer, order, record):

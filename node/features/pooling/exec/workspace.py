@@ -9,6 +9,7 @@ import trio
 from econode.formats.commands.container_paths import HOME
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, is_valid_path
 from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
+from econode.formats.commands.revisions import BuyerAbilities
 from identity.errors import InvalidSchema
 from node.containers.spec import Mount
 from node.features.pooling.exec.storage import CommandStorage, Space
@@ -95,7 +96,7 @@ class Workspace:
     async def lend_surroundings(self) -> AsyncIterator[list[Mount]]:
         """Yield the writable mounts outside the project, and collect their files afterwards."""
         order = self._order
-        if not order.revision:  # its buyer could neither fetch such files nor clear a cache
+        if not BuyerAbilities.from_revision(order.revision).manages_outside_files:
             yield []
             return
         try:

@@ -94,7 +94,7 @@ class Detacher:
         for bid in bids:
             seller = self._launch.make_seller(bid).with_timeout(CONNECT_TIMEOUT_SECONDS)
             with self._drop_on_failure(bid.peer):
-                if not self._launch.has_queue(bid.peer):
+                if not self._launch.get_abilities(bid.peer).runs_arrays:
                     detail = "its release is too old for --each with --detach"
                     raise seller.make_problem(f"{detail}; its owner can upgrade")
                 entries = seller.ask(ListQueue(is_own_only=True), QueueListing).entries

@@ -78,7 +78,7 @@ class PartnerRuns:
 
     def count_slots(self, bid: CommandBid) -> int:
         """The inputs that a checked seller should have at once."""
-        if self._launch.has_queue(bid.peer):
+        if self._launch.get_abilities(bid.peer).has_queue:
             return self._sweep.count_slots(bid, bid.cores)
         running = sum(not command.phase for command in self._list_commands(bid.peer))
         cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
@@ -156,7 +156,8 @@ class PartnerRuns:
                 room[bid.peer] = min(free_slots, self._workers.work_list.count_idle(bid.peer))
         for ordered in self._ordered.copy():
             seller = ordered.command.seller
-            may_move = ordered.item.moves < MOVES_MAX and self._launch.has_queue(seller.peer)
+            abilities = self._launch.get_abilities(seller.peer)
+            may_move = ordered.item.moves < MOVES_MAX and abilities.has_queue
             heirs = [x for x in +room if x not in {seller.peer, *ordered.item.failed_machines}]
             if ordered.command.phase and may_move and heirs:
                 ordered.heir = heirs[0]

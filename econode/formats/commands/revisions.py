@@ -1,0 +1,75 @@
+"""The revisions of the messages about commands, and the abilities that each has brought.
+
+Only this module compares revisions. Release 0.4.0 has revision 0, and ignores later fields.
+Release 0.5.0 has revision 3; revisions 1 and 2 were steps of its development.
+"""
+
+from typing import Self
+
+import msgspec
+
+REVISION = 3
+"""The revision of this release."""
+_REVISION_OF_LASTING_PROJECTS = 1
+_REVISION_OF_TOOLS = 2
+_REVISION_OF_QUEUE = 3
+
+
+class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
+    """The abilities of a seller's release. `Done` and `Progress` carry its revision."""
+
+    keeps_cache: bool
+    """It keeps a project's `~/.cache`, and returns files from outside the project. Since 0.5.0."""
+    can_forget: bool
+    """It deletes a project or its cache on a `Forget`. Since 0.5.0."""
+    mounts_includes: bool
+    """It mounts files outside the project: includes and carried packages. Since 0.5.0."""
+    starts_in_subfolder: bool
+    """It starts a command in the order's `working_folder`. Since 0.5.0."""
+    installs_tools: bool
+    """It builds the order's `tools`, which `--with` names. Since 0.5.0."""
+    has_queue: bool
+    """It stores its queue, takes `Withdraw`, and obeys an order's `rate`, `bid`, `gpus`,
+    `time_limit_s` and `may_retry`. Since 0.5.0."""
+    lends_idle_cores: bool
+    """It lets an order that `borrows` use idle cores, and bills the busy ones. Since 0.5.0."""
+    runs_arrays: bool
+    """It takes an order that `is_array`, as `--each --detach` needs. Since 0.5.0."""
+    has_streams: bool
+    """It serves terminals, shells and forwarded ports. Since 0.5.0."""
+    stores_offered_chunks: bool
+    """It stores the chunks that come with an `Offer`. Since 0.5.0."""
+
+    @classmethod
+    def from_revision(cls, revision: int) -> Self:
+        return cls(
+            keeps_cache=revision >= _REVISION_OF_LASTING_PROJECTS,
+            can_forget=revision >= _REVISION_OF_LASTING_PROJECTS,
+            mounts_includes=revision >= _REVISION_OF_LASTING_PROJECTS,
+            starts_in_subfolder=revision >= _REVISION_OF_LASTING_PROJECTS,
+            installs_tools=revision >= _REVISION_OF_TOOLS,
+            has_queue=revision >= _REVISION_OF_QUEUE,
+            lends_idle_cores=revision >= _REVISION_OF_QUEUE,
+            runs_arrays=revision >= _REVISION_OF_QUEUE,
+            has_streams=revision >= _REVISION_OF_QUEUE,
+            stores_offered_chunks=revision >= _REVISION_OF_QUEUE,
+        )
+
+
+class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
+    """The abilities of a buyer's release. An `Order` carries its revision."""
+
+    manages_outside_files: bool
+    """It fetches files from outside the project, and can clear a cache. Since 0.5.0."""
+    renews_tab: bool
+    """It renews a tab that has lapsed while its command ran. Since 0.5.0."""
+    opens_streams: bool
+    """It can open a shell or a port of a running command. Since 0.5.0."""
+
+    @classmethod
+    def from_revision(cls, revision: int) -> Self:
+        return cls(
+            manages_outside_files=revision >= _REVISION_OF_LASTING_PROJECTS,
+            renews_tab=revision >= _REVISION_OF_QUEUE,
+            opens_streams=revision >= _REVISION_OF_QUEUE,
+        )
