@@ -31,7 +31,7 @@ def forget_project(launch: Launch) -> int:
     roots = launch.consent.list_roots()
     peers = _list_all_sellers(roots)
     if launch.options.on is not None:
-        peers = {bid.peer for bid in launch.list_bids()}
+        peers = {bid.peer for bid in launch.auction.list_bids()}
     if not launch.options.is_confirmed:
         _check_all_fetched(roots)
     if not peers:

@@ -14,9 +14,10 @@ from functools import partial
 from msgspec.structs import replace
 
 from econode.exec import returning, transfer
+from econode.exec.checking import explain_no_seller
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
 from econode.exec.forwarding import Forwarder
-from econode.exec.launch import Launch, describe_cost, explain_no_seller
+from econode.exec.launch import Launch, describe_cost
 from econode.exec.link import Seller
 from econode.exec.remote import RemoteCommand
 from econode.exec.reporting import has_failed
@@ -55,7 +56,7 @@ def run_single(launch: Launch) -> int:
 
 
 def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
-    bid = _choose_bid(launch, launch.list_bids())
+    bid = _choose_bid(launch, launch.auction.list_bids())
     while True:
         command, order = _place(launch, bid)
         better = None if launch.options.is_detached else _wait_or_withdraw(launch, bid, command)
@@ -66,21 +67,23 @@ def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
 
 def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     """Send the project to the winning seller, and order the command."""
-    launch.prepare([bid])
-    launch.probes.remember(launch.shipment.project.history, bid.peer)
-    seller = launch.make_seller(bid)
-    borrows = launch.options.cores is None and launch.get_abilities(bid.peer).lends_idle_cores
+    launch.packer.prepare([bid])
+    launch.probes.remember(launch.packer.shipment.project.history, bid.peer)
+    seller = launch.checker.make_seller(bid)
+    borrows = (
+        launch.options.cores is None and launch.checker.get_abilities(bid.peer).lends_idle_cores
+    )
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
     terms = _describe_terms(bid.rate, cores, borrows)
     parts = [f"job {launch.job} {where} {terms}", launch.auction.explain_win(bid)]
-    is_intended = launch.options.on is not None or launch.terms[bid.peer].gpus
+    is_intended = launch.options.on is not None or launch.checker.terms[bid.peer].gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
         parts.append(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
-    launch.display.print_status("; ".join([*parts, *launch.describe_limits(seller)]))
+    launch.display.print_status("; ".join([*parts, *launch.checker.describe_limits(seller)]))
     launch.note_award(bid)
     order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
-    launch.shipment.baseline.save(launch.shipment.project.history, launch.job)
+    launch.packer.shipment.baseline.save(launch.packer.shipment.project.history, launch.job)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
     if not launch.options.is_detached:
@@ -98,7 +101,9 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
         time.sleep(_BID_SECONDS)
         try:
             rivals = launch.auction.list_better(bid, time.monotonic() - began_s)
-            allowed = [x for x in rivals if launch.may_join(x.peer, launch.options.is_confirmed)]
+            allowed = [
+                x for x in rivals if launch.packer.may_join(x.peer, launch.options.is_confirmed)
+            ]
             better = _choose_bid(launch, allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
@@ -122,7 +127,7 @@ def _choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
     problems = []
     for bid in bids:
         try:
-            launch.check(bid, launch.options.argv[0])
+            launch.checker.check(bid, launch.options.argv[0])
         except Problem as problem:
             problems.append(problem)
         else:
@@ -134,17 +139,17 @@ def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
     """Returns the recipes of the project's manifest, and of the included files'."""
 
     def attempt() -> tuple[bytes, bytes]:
-        included = launch.upload_surroundings(seller)
-        entries = launch.shipment.entries.values()
-        source = launch.shipment.open_chunks
-        may_enclose = launch.get_abilities(seller.peer).stores_offered_chunks
-        history = launch.shipment.project.history if may_enclose else None
+        included = launch.packer.upload_surroundings(seller)
+        entries = launch.packer.shipment.entries.values()
+        source = launch.packer.shipment.open_chunks
+        may_enclose = launch.checker.get_abilities(seller.peer).stores_offered_chunks
+        history = launch.packer.shipment.project.history if may_enclose else None
         return transfer.upload(seller, entries, source, launch.display, history), included
 
     for _ in range(_SCANS_MAX - 1):
         with suppress(FileChanged):
             return attempt()
-        launch.rescan()
+        launch.packer.rescan()
     return attempt()
 
 
@@ -161,7 +166,7 @@ def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes
 
         rows, columns = read_size() or (0, 0)
         variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
-    return launch.make_order(
+    return launch.orders.make_order(
         seller,
         options.argv,
         variables,
@@ -253,7 +258,7 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
         raise
     if outcome is not None and outcome.failure:
         raise command.seller.make_problem(outcome.failure)
-    launch.arrange_absence()
+    launch.orders.arrange_absence()
     return 0
 
 
@@ -323,7 +328,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     display = launch.display
     seller = command.seller
     forwarder = _InputForwarder(launch, command)
-    history = launch.shipment.project.history
+    history = launch.packer.shipment.project.history
     tail = bytearray()
 
     def write(stream: int, data: bytes) -> None:
@@ -361,7 +366,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     display.summary.exit_code = outcome.exit_code
     note_unfetched(history, launch.job)
     with returning.explain_delivery_errors(launch.job):
-        delivery = launch.make_delivery(seller, launch.shipment.baseline)
+        delivery = launch.make_delivery(seller, launch.packer.shipment.baseline)
         report = command.fetch(outcome, delivery, display)
     note_delivered(history, launch.job)
     ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
@@ -372,7 +377,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     if outcome.exit_code and not forwarder.interrupts:
         from econode.exec.failure_hints import FailureHints  # slow to import
 
-        hints = FailureHints(launch.shipment, launch.consent, launch.options.argv)
+        hints = FailureHints(launch.packer.shipment, launch.consent, launch.options.argv)
         for line in hints.explain_failure(bytes(tail)):
             display.print_status(line)
     reporter.finish(report, may_ask=not launch.options.is_confirmed)

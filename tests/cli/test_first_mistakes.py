@@ -2,7 +2,7 @@
 
 import pytest
 
-from econode.exec.launch import explain_no_seller
+from econode.exec.checking import explain_no_seller
 from econode.problem import Problem
 from node.commands.copying import complete_commands
 from node.features.pooling.exec.commands.running import perform

@@ -11,8 +11,8 @@ import pytest
 
 from econode.environments.description import decode_description
 from econode.errors import Error
+from econode.exec.checking import SellerChecker
 from econode.exec.environment import EnvironmentPacker
-from econode.exec.launch import Launch
 from econode.folders.consent import Consent
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
@@ -139,11 +139,13 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     consent = Consent(bytes(buyer.folder))
     options = SimpleNamespace(argv=["python"], variables=buyer.variables)
     packer = EnvironmentPacker(options, SimpleNamespace(print_status_once=print))
-    launch = SimpleNamespace(consent=consent, _packer=packer, _targets={"bob": Target()})
+    checker = SimpleNamespace(
+        _consent=consent, _environment_packer=packer, targets={"bob": Target()}
+    )
     bid = SimpleNamespace(peer="bob", machine=MACHINE)
-    assert b"outer.pth" not in Launch._capture_widest(launch, bid).description
+    assert b"outer.pth" not in SellerChecker.capture_widest(checker, bid).description
     consent.record(["bob"], consent.proposed, is_agreed=True)
-    assert b"outer.pth" in Launch._capture_widest(launch, bid).description
+    assert b"outer.pth" in SellerChecker.capture_widest(checker, bid).description
 
 
 def test_a_plain_script_takes_none_of_the_systems_packages(buyer, tmp_path):

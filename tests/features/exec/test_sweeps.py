@@ -11,7 +11,7 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from econode.exec.launch import Launch
+from econode.exec.packing import ProjectPacker
 from econode.exec.resuming import Item
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
@@ -169,5 +169,6 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
     with closing(Project(str(folder))) as project:
         project.history.put("sellers", {b"agreed": b"", b"less": b""})
         shipment = pack(project, consent.make_scope([hidden]), None)
-        launch = SimpleNamespace(shipment=shipment, consent=consent, _environments={})
-        assert [x for x in ("agreed", "new", "less") if Launch.may_join(launch, x)] == ["agreed"]
+        packer = SimpleNamespace(shipment=shipment, _consent=consent, environments={})
+        joining = [x for x in ("agreed", "new", "less") if ProjectPacker.may_join(packer, x)]
+        assert joining == ["agreed"]

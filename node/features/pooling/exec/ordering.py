@@ -12,8 +12,8 @@ from econode.environments.conda_solving import describe_tools
 from econode.errors import Error
 from econode.exec import award, transfer
 from econode.exec.auction import find_obstacle, make_offer
+from econode.exec.checking import explain_no_seller
 from econode.exec.environment import read_target
-from econode.exec.launch import explain_no_seller
 from econode.exec.remote import OFFSET_PAST_LOG_END, encode_purchase
 from econode.formats.commands.messages import (
     WARE,

@@ -10,7 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from econode.exec import routes, transfer
-from econode.exec.launch import explain_no_seller
+from econode.exec.checking import explain_no_seller
 from econode.exec.remote import (
     CONNECT_TIMEOUT_SECONDS,
     RemoteCommand,
@@ -86,15 +86,15 @@ class Detacher:
                 with suppress(Problem):  # the first error is the one to report
                     launch.link.call(CANCEL, prefix=launch.link.job)
             raise
-        launch.arrange_absence()
+        launch.orders.arrange_absence()
         return 0
 
     def _choose_sellers(self) -> None:
         bids, self._problems = self._sweep.check_sellers()
         for bid in bids:
-            seller = self._launch.make_seller(bid).with_timeout(CONNECT_TIMEOUT_SECONDS)
+            seller = self._launch.checker.make_seller(bid).with_timeout(CONNECT_TIMEOUT_SECONDS)
             with self._drop_on_failure(bid.peer):
-                if not self._launch.get_abilities(bid.peer).runs_arrays:
+                if not self._launch.checker.get_abilities(bid.peer).runs_arrays:
                     detail = "its release is too old for --each with --detach"
                     raise seller.make_problem(f"{detail}; its owner can upgrade")
                 entries = seller.ask(ListQueue(is_own_only=True), QueueListing).entries
@@ -126,14 +126,14 @@ class Detacher:
     def _prepare(self) -> None:
         launch = self._launch
         sweep = self._sweep
-        launch.prepare([share.bid for share in self._shares.values()])
+        launch.packer.prepare([share.bid for share in self._shares.values()])
         sweep.divide()
         if unsent := next((item for item in self._items if item.is_local_only), None):
             detail = f"{unsent.text} is not among the files that are sent"
             remedy = "--root or --include sends it; see --dry-run"
             raise Problem("invalid-request", detail, where="--each", remedy=remedy)
         sweep.announce_hidden_inputs()
-        baseline = launch.shipment.baseline
+        baseline = launch.packer.shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
             name_topic(launch.options, launch.consent.token),
@@ -141,8 +141,8 @@ class Detacher:
             common=list(sweep.division.common) if sweep.division.hides_inputs else None,
             held_sets=dict(baseline.held_sets),
         )
-        baseline.save(launch.shipment.project.history, launch.job)
-        notes.save(launch.shipment.project.history, launch.job)
+        baseline.save(launch.packer.shipment.project.history, launch.job)
+        notes.save(launch.packer.shipment.project.history, launch.job)
 
     def _note_input(self, item: Item) -> NotedInput:
         fingerprint = self._sweep.resume_log.fingerprint(item.text)
@@ -189,8 +189,8 @@ class Detacher:
 
     def _upload(self, share: _Share, items: list[Item]) -> None:
         seller = share.command.seller
-        source = self._launch.shipment.open_chunks
-        share.included = self._launch.upload_surroundings(seller)
+        source = self._launch.packer.shipment.open_chunks
+        share.included = self._launch.packer.upload_surroundings(seller)
         common = self._sweep.division.common.values()
         share.common = transfer.upload(seller, common, source, self._display)
         own = {entry for item in items for entry in self._list_own(item)}
@@ -201,7 +201,7 @@ class Detacher:
 
     def _buy(self, share: _Share) -> None:
         options = self._launch.options
-        order = self._launch.make_order(
+        order = self._launch.orders.make_order(
             share.command.seller,
             options.argv,
             {"PYTHONUNBUFFERED": "1"},
@@ -234,7 +234,7 @@ class Detacher:
             SweepArray(peer, x.command.run, tuple({x.common, x.included, *x.own_manifests}))
             for peer, x in self._shares.items()
         )
-        plan = SweepPlan(launch.shipment.scope.root, self._sweep.cores, arrays, planned)
+        plan = SweepPlan(launch.packer.shipment.scope.root, self._sweep.cores, arrays, planned)
         shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
         self._sweep.resume_log.note_detached(link.job)
         while shown.moving:
@@ -252,7 +252,7 @@ class Detacher:
             price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
             where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"
             self._display.print_status(f"job {launch.job} runs {where}, {price}")
-            launch.announce_limits(share.command.seller)
+            launch.checker.announce_limits(share.command.seller)
 
 
 def _await_array(command: RemoteCommand) -> None:

@@ -2,8 +2,9 @@
 
 from contextlib import ExitStack, suppress
 
+from econode.exec.checking import explain_no_seller
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.launch import describe_cost, explain_no_seller
+from econode.exec.launch import describe_cost
 from econode.exec.reporting import has_failed
 from econode.exec.routes import CANCEL, SHOW
 from econode.folders.accepting import Acceptance
@@ -60,10 +61,10 @@ class EachRunner:
             raise explain_no_seller(problems, sweep.program)
         for obstacle in problems if bids else [explain_no_seller(problems)]:
             self._display.print_status_once(obstacle.detail)
-        launch.prepare(bids, runs_here)
+        launch.packer.prepare(bids, runs_here)
         sweep.divide()
         self._workers.work_list = WorkList(sweep.list_unfinished())
-        shipment = launch.shipment
+        shipment = launch.packer.shipment
         Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, launch.job)
         if runs_here:
             self._local.prepare(has_partners=bool(bids))
@@ -74,7 +75,7 @@ class EachRunner:
         for bid in bids:
             limit = "up to " if bid.free_cores < bid.cores else ""
             slots = sweep.count_slots(bid, bid.cores)
-            locations.append(f"{limit}{slots} at {launch.make_seller(bid).name}")
+            locations.append(f"{limit}{slots} at {launch.checker.make_seller(bid).name}")
         left = format_count(len(sweep.list_unfinished()), "input")
         self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
         self._local.start()
@@ -145,7 +146,7 @@ class EachRunner:
             self._display.print_status(line + remedy)
             return 1 if failed else 0
         reporter = self._launch.make_reporter()
-        report.held = Acceptance(self._launch.shipment.project, self._launch.job).list_held()
+        report.held = Acceptance(self._launch.packer.shipment.project, self._launch.job).list_held()
         self._display.print_status(f"{line}; {reporter.describe_changes(report)}{remedy}")
         reporter.finish(report, may_ask=not self._launch.options.is_confirmed)
         if has_failed(report):

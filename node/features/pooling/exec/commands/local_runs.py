@@ -75,13 +75,13 @@ class LocalRuns:
         return min(slots, slots_by_memory, len(self._sweep.items))
 
     def prepare(self, has_partners: bool) -> None:
-        self._own_variables |= list_cache_variables(self._launch.shipment)
+        self._own_variables |= list_cache_variables(self._launch.packer.shipment)
         self._activate_environment()
         self.slots = self._take_snapshot(self.count_slots(), has_partners)
 
     def _activate_environment(self) -> None:
         """Partners activate the command's environment even if the user has not, so runs here do."""
-        scope = self._launch.shipment.scope
+        scope = self._launch.packer.shipment.scope
         program, *arguments = self._options.argv
         folder, root = map(os.fsdecode, (scope.working_folder, scope.root))
         choice = choose(folder, os.environ | self._options.variables, program, root, arguments)
@@ -113,7 +113,7 @@ class LocalRuns:
                     process.wait(max(0.0, deadline_s - time.monotonic()))
 
     def open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
-        originals = self._launch.shipment.open_chunks(entries)
+        originals = self._launch.packer.shipment.open_chunks(entries)
         return self._snapshot.open_chunks(originals) if self._snapshot else originals
 
     def _take_snapshot(self, slots: int, has_partners: bool) -> int:
@@ -122,7 +122,7 @@ class LocalRuns:
             return slots
         obstacle = "bubblewrap does not work here"
         if has_bubblewrap():
-            snapshot = Snapshot(self._launch.shipment, self._sweep.division.common)
+            snapshot = Snapshot(self._launch.packer.shipment, self._sweep.division.common)
             self._cleanup.callback(snapshot.close)
             obstacle = "this disk has no room for a copy"
             if copies := snapshot.count_fitting_copies():
@@ -158,7 +158,7 @@ class LocalRuns:
         if exit_code is None:
             return TIMED_OUT
         run = Run(launch.job, HOME, True, self._sweep.make_baseline(item), str(item.number))
-        delivery = Delivery(launch.shipment.project, run)
+        delivery = Delivery(launch.packer.shipment.project, run)
         with self._workers.stop_if_undelivered(item):
             delivery.deliver(copy.collect(), copy.download)
             delivery.close()

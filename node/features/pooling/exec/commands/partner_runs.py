@@ -78,7 +78,7 @@ class PartnerRuns:
 
     def count_slots(self, bid: CommandBid) -> int:
         """The inputs that a checked seller should have at once."""
-        if self._launch.get_abilities(bid.peer).has_queue:
+        if self._launch.checker.get_abilities(bid.peer).has_queue:
             return self._sweep.count_slots(bid, bid.cores)
         running = sum(not command.phase for command in self._list_commands(bid.peer))
         cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
@@ -99,7 +99,7 @@ class PartnerRuns:
         while not self._workers.work_list.wait(_SCOUT_SECONDS):
             bids = []
             with suppress(Problem):  # the node restarts, or the partner of --on has paused
-                bids = [bid for bid in self._launch.list_bids() if not bid.obstacle]
+                bids = [bid for bid in self._launch.auction.list_bids() if not bid.obstacle]
             self._relieve_queues(bids)
             for bid in bids:
                 try:
@@ -127,11 +127,11 @@ class PartnerRuns:
             del self._partners[bid.peer]  # it may have lost the files
         elif workers or not self._take_try(bid.peer):
             return
-        if not launch.may_join(bid.peer):
+        if not launch.packer.may_join(bid.peer):
             return
-        launch.check(bid, self._sweep.program)
-        launch.admit(bid)
-        self._display.print_status(f"{launch.make_seller(bid).name} joins the job")
+        launch.checker.check(bid, self._sweep.program)
+        launch.packer.admit(bid)
+        self._display.print_status(f"{launch.checker.make_seller(bid).name} joins the job")
         if self._local.shares_real_folder:
             self._display.print_status_once("its runs get only the files that --dry-run lists")
         self._sweep.announce_hidden_inputs()
@@ -156,7 +156,7 @@ class PartnerRuns:
                 room[bid.peer] = min(free_slots, self._workers.work_list.count_idle(bid.peer))
         for ordered in self._ordered.copy():
             seller = ordered.command.seller
-            abilities = self._launch.get_abilities(seller.peer)
+            abilities = self._launch.checker.get_abilities(seller.peer)
             may_move = ordered.item.moves < MOVES_MAX and abilities.has_queue
             heirs = [x for x in +room if x not in {seller.peer, *ordered.item.failed_machines}]
             if ordered.command.phase and may_move and heirs:
@@ -168,11 +168,11 @@ class PartnerRuns:
     # --- running ----------------------------------------------------------------------------------
 
     def _open_partner(self, bid: CommandBid, is_late: bool = False) -> None:
-        seller = self._launch.make_seller(bid)
-        self._launch.announce_limits(seller)
+        seller = self._launch.checker.make_seller(bid)
+        self._launch.checker.announce_limits(seller)
         common = dict(self._sweep.division.common)
         try:
-            included = self._launch.upload_surroundings(seller)
+            included = self._launch.packer.upload_surroundings(seller)
         except Problem as problem:
             self._display.print_status(problem.detail)
             return
@@ -209,7 +209,7 @@ class PartnerRuns:
                 transfer.upload(seller, input_entries.values(), self._local.open_chunks, None),
             )
         argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
-        order = launch.make_order(
+        order = launch.orders.make_order(
             seller,
             argv,
             variables,

@@ -72,9 +72,9 @@ class Sweep:
         launch = self.launch
         usable_bids = []
         problems = []
-        for bid in launch.list_bids():
+        for bid in launch.auction.list_bids():
             try:
-                launch.check(bid, self.program)
+                launch.checker.check(bid, self.program)
                 usable_bids.append(bid)
             except Problem as problem:
                 problems.append(problem)
@@ -90,10 +90,12 @@ class Sweep:
         for item in self.items:
             self._locate_input(item)
         paths = {item.path for item in self.items}
-        self.division = Division(self.launch.shipment, paths, options.argv, options.shares_inputs)
+        self.division = Division(
+            self.launch.packer.shipment, paths, options.argv, options.shares_inputs
+        )
 
     def _locate_input(self, item: Item) -> None:
-        shipment = self.launch.shipment
+        shipment = self.launch.packer.shipment
         path = find_path(shipment, item.text)
         if path in shipment.entries:
             item.path = path
@@ -111,7 +113,7 @@ class Sweep:
             )
 
     def make_baseline(self, item: Item, unsent: Collection[bytes] = ()) -> Baseline:
-        whole = self.launch.shipment.baseline
+        whole = self.launch.packer.shipment.baseline
         if not (self.division.hides_inputs or unsent):
             return whole
         return whole.narrow(self.division.get_entries(item.path).keys() - unsent)

@@ -1,0 +1,95 @@
+"""Makes the orders of a job's commands, and arranges the payment of detached ones."""
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from econode.exec import including, routes
+from econode.exec.checking import SellerChecker
+from econode.exec.display import shorten
+from econode.exec.link import Seller
+from econode.exec.open_job import OpenJob
+from econode.exec.packing import ProjectPacker
+from econode.folders.baseline import note_unfetched
+from econode.folders.placing import UMASK
+from econode.formats.commands.messages import (
+    Order,
+)
+from econode.formats.commands.revisions import REVISION
+from econode.problem import Problem
+from econode.text.quantities import DAY_MS, format_count
+
+_START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
+
+
+class OrderMaker:
+    """Makes orders for sellers that the checker has passed and the packer has admitted.
+
+    Invariants:
+    - An order's `rate` is that of the bid in the seller's latest check, or None without a queue.
+    - `make_order` changes nothing here, so the workers of an `--each` call it without a lock.
+    """
+
+    def __init__(self, job: OpenJob, checker: SellerChecker, packer: ProjectPacker) -> None:
+        self._options = job.options
+        self._link = job.link
+        self._display = job.link.display
+        self._checker = checker
+        self._packer = packer
+
+    def make_order(
+        self, seller: Seller, argv: Sequence[str], variables: Mapping[str, str], **fields: Any
+    ) -> Order:
+        shipment = self._packer.shipment
+        typed = self._options.variables
+        zone, zone_rule = including.read_time_zone(typed.get("TZ", os.environ.get("TZ")))
+        pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
+        words = tuple(map(os.fsencode, argv))
+        working_folder = shipment.baseline.terms.working_folder
+        if working_folder and not self._checker.get_abilities(seller.peer).starts_in_subfolder:
+            words = (*_START_IN_SUBFOLDER, working_folder, *words)
+            working_folder = b""
+        environment = self._packer.environments[seller.peer]
+        return Order(
+            job=bytes.fromhex(self._link.job),
+            argv=words,
+            path=shipment.scope.root,
+            environment=environment.description,
+            tools=environment.tools,
+            variables={os.fsencode(name): os.fsencode(value) for name, value in pairs.items()},
+            revision=REVISION,
+            working_folder=working_folder,
+            mounts=including.list_mounts(shipment) + environment.mounts,
+            zone_rule=zone_rule,
+            umask=UMASK & 0o077,
+            gpus=self._options.gpus if self._checker.terms[seller.peer].gpus else 0,
+            rate=self._checker.rates.get(seller.peer),
+            bid=self._options.bid,
+            time_limit_s=self._options.time_limit_s,
+            may_retry=self._options.may_retry,
+            **fields,
+        )
+
+    def arrange_absence(self) -> None:
+        """Cover a detached job, say for how long, and print its id."""
+        job = shorten(self._link.job)
+        note_unfetched(self._packer.shipment.project.history, job)
+        try:
+            lasts_ms = self._link.call(routes.COVER, prefix=self._link.job).lasts_ms
+            cover = _describe_cover(lasts_ms)
+            if self._options.budget is not None:
+                cover += ", within its budget"
+        except Problem as problem:  # the job goes on, so the user needs its id
+            cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
+        self._display.print_status(f"this machine may be off now; {cover}")
+        self._display.print_status(f"later: `econode job logs {job}`, `econode job fetch {job}`")
+        self._display.summary.running = True
+        self._display.announce_detached(self._link.job)
+
+
+def _describe_cover(lasts_ms: int | None) -> str:
+    if lasts_ms is None or lasts_ms > 6.5 * DAY_MS:
+        return "the job is covered for a week"
+    minutes = lasts_ms // 60_000
+    span = format_count(minutes // 60, "hour") if minutes > 120 else format_count(minutes, "minute")
+    return f"the cover lasts only {span} at the full rate, and then the job may wait for you"

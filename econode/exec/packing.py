@@ -1,0 +1,208 @@
+"""Packs a job's project and environments, as far as the user agrees to send them."""
+
+import os
+from collections.abc import Callable, Collection, Sequence
+from functools import partial
+
+from econode.exec import asking, including, routes, transfer
+from econode.exec.checking import OUTSIDE_INCLUDES, TOO_OLD, SellerChecker
+from econode.exec.display import make_reading_meter
+from econode.exec.environment import Environment, EnvironmentPacker
+from econode.exec.link import Seller
+from econode.exec.notices import JOBS_NAMED, Notices
+from econode.exec.open_job import OpenJob, get_token
+from econode.folders.baseline import list_unfetched, note_abandoned
+from econode.folders.consent import note_sellers, read_sellers
+from econode.folders.held import HeldResults
+from econode.folders.history import History, locate_history
+from econode.folders.project import Project
+from econode.folders.scope import Extra, ExtraKind, Scope
+from econode.folders.shipment import Shipment, pack
+from econode.formats.commands.manifest import count_bytes
+from econode.formats.commands.messages import (
+    Done,
+    Forget,
+)
+from econode.problem import Problem
+from econode.schemas.commands import CommandBid
+from econode.schemas.jobs import (
+    JobShown,
+)
+
+_SIZE_TOPIC = "size"
+_SIZE_STEP_BYTES = 1 << 20
+
+
+class ProjectPacker:
+    """Decides which files go to checked sellers, and packs them. Methods raise Problem or OSError.
+
+    Invariants:
+    - `shipment` exists only after `prepare`. Each `prepare` or `rescan` replaces it, so callers
+      must not keep it across those.
+    - A seller gets an entry in `environments` only once the user's consent covers it: by `prepare`,
+      or by `admit` after `may_join`. Uploads and orders need that entry.
+    - A shipment includes a seller's held results only if the whole job runs at that seller. No new
+      seller may join such a shipment.
+
+    Files may change between the scan and the upload. The upload then raises FileChanged.
+    """
+
+    shipment: Shipment
+
+    def __init__(
+        self,
+        job: OpenJob,
+        open_project: Callable[[bytes], Project],
+        environment_packer: EnvironmentPacker,
+        checker: SellerChecker,
+    ) -> None:
+        self._options = job.options
+        self._link = job.link
+        self._display = job.link.display
+        self._consent = job.consent
+        self._auction = job.auction
+        self._open_project = open_project
+        self._environment_packer = environment_packer
+        self._checker = checker
+        self._only_seller: str | None = None
+        self.environments: dict[str, Environment] = {}
+
+    def inform_auction(self) -> None:
+        """Give the auction the project's last size, and the seller that holds its results.
+
+        Both come from earlier runs, since a scan has to wait for the choice of a seller.
+        """
+        roots = (root for root in self._consent.list_roots() if locate_history(root).exists())
+        projects = [self._open_project(os.fsencode(root)) for root in roots]
+        sizes = (project.history.get(_SIZE_TOPIC) for project in projects)
+        self._auction.project_bytes = max((int(size) for size in sizes if size), default=0)
+        held = []
+        for results in map(HeldResults, projects):
+            results.complete_tokens(self._find_token)
+            held += [x for x in results.list_all() if x.counts and results.is_own(x)]
+        if held:
+            self._auction.holder = max(held, key=lambda record: record.held_ns).seller
+
+    def prepare(self, bids: Sequence[CommandBid], runs_here: bool = False) -> None:
+        """Settle with the user what goes to these sellers, scan it, and say what is left out."""
+        recipients = {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}
+        if len(bids) == 1 and not runs_here:
+            self._only_seller = bids[0].peer
+        packages = {
+            Extra(ExtraKind.PACKAGE, name.encode())
+            for bid in bids
+            if self._checker.get_abilities(bid.peer).mounts_includes
+            for name in self._checker.capture_widest(bid).carried
+        }
+        self._consent.proposed |= packages
+        if self._options.is_confirmed and packages:
+            self._agree_to_packages(recipients, packages)
+        asking.Question(
+            self._display, self._consent, recipients, self._options.is_confirmed, self._open_project
+        ).settle(self._pack)
+        history = self.shipment.project.history
+        size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
+        if abs(size - self._auction.project_bytes) > _SIZE_STEP_BYTES:
+            history.put(_SIZE_TOPIC, {b"": b"%d" % size})
+            self._auction.project_bytes = size
+        is_first = note_sellers(history, recipients)
+        if bids:
+            answered = self._consent.read_answers(recipients)
+            for line in self._make_notices().list_before_run(answered, is_first):
+                self._display.print_status(line)
+            self._abandon_lost_jobs(history)
+        self._consent.note_root(self.shipment.scope.root)
+        for bid in bids:
+            self.environments[bid.peer] = self._pack_environment(bid)
+            if not self._checker.get_abilities(bid.peer).keeps_cache:
+                name = self._checker.make_seller(bid).name
+                self._display.print_status(
+                    f"{name} has an older release: it keeps no ~/.cache,"
+                    " and drops what the command writes outside the project"
+                )
+
+    def _abandon_lost_jobs(self, history: History) -> None:
+        """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""
+        for short_id in list_unfetched(history)[:JOBS_NAMED]:
+            job = self._find_job(short_id)
+            if job is None or job.state == "cancelled":
+                note_abandoned(history, short_id)
+
+    def _find_job(self, short_id: str) -> JobShown | None:
+        try:
+            return self._link.call(routes.SHOW, prefix=short_id)
+        except Problem as problem:
+            if problem.type == "not-found":
+                return None
+            raise
+
+    def _find_token(self, short_id: str) -> str:
+        job = self._find_job(short_id)
+        return get_token(job) if job else "unknown"  # it may have been a token's
+
+    def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
+        """Whether the user has agreed earlier that this seller gets all of the shipment."""
+        shipment = self.shipment
+        if peer in self.environments:
+            return True
+        if shipment.baseline.overlay:  # these are the held results of another seller
+            return False
+        is_known = is_confirmed or peer in read_sellers(shipment.project.history)
+        return is_known and shipment.scope.extras <= self._consent.find_scope([peer]).extras
+
+    def admit(self, bid: CommandBid) -> None:
+        """Add a checked seller that `may_join`, after `prepare`."""
+        self.environments[bid.peer] = self._pack_environment(bid)
+
+    def _agree_to_packages(self, sellers: Collection[str], packages: set[Extra]) -> None:
+        if new := packages - self._consent.read_answers(sellers).keys():
+            names = ", ".join(sorted(package.path.decode() for package in new))
+            self._display.print_status(f"installed packages that the index lacks go along: {names}")
+            self._consent.record(sellers, new, is_agreed=True)
+
+    def _pack_environment(self, bid: CommandBid) -> Environment:
+        scope = self.shipment.scope
+        if not self._checker.get_abilities(bid.peer).mounts_includes:
+            return self._environment_packer.pack(
+                scope, self._checker.targets[bid.peer], (), "the seller's release is too old"
+            )
+        agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
+        refusal = "not agreed to; --yes agrees, and --forget clears a no"
+        return self._environment_packer.pack(
+            scope, self._checker.targets[bid.peer], agreed, refusal
+        )
+
+    def _pack(self, scope: Scope) -> Shipment:
+        self.shipment = pack(
+            self._open_project(scope.root),
+            scope,
+            self._only_seller,
+            self._consent.settings.replace_data,
+            partial(make_reading_meter, self._display),
+        )
+        self._display.summary.stayed_home = {
+            os.fsdecode(path): omission.name.lower().replace("_", "-")
+            for path, omission in sorted(self.shipment.scan.left.items())
+        }
+        for line in self._make_notices().list_lapsed():
+            self._display.print_status(line)
+        return self.shipment
+
+    def rescan(self) -> None:
+        self._pack(self.shipment.scope)
+
+    def _make_notices(self) -> Notices:
+        return Notices(self.shipment, self._consent, self._options.argv)
+
+    def upload_surroundings(self, seller: Seller) -> bytes:
+        """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
+        shipment = self.shipment
+        abilities = self._checker.get_abilities(seller.peer)
+        if self._options.has_fresh_cache and abilities.can_forget:
+            seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
+        if including.list_mounts(shipment) and not abilities.mounts_includes:
+            raise seller.make_problem(TOO_OLD.format(OUTSIDE_INCLUDES))
+        environment = self.environments[seller.peer]
+        included = [*shipment.scan.list_included(), *environment.entries.values()]
+        source = partial(shipment.open_included_chunks, further_locations=environment.locations)
+        return transfer.upload(seller, included, source, self._display)
