@@ -99,7 +99,7 @@ async def test_nothing_starts_in_a_pause_or_a_drain_and_a_withdrawn_run_never_do
     assert await lab.sales.withdraw(alice, JOB, ids[:1]) == [ids[0]]
     await lab.crash("m1", 1)
     lab.sales.drain()
-    lab.obstacle = ""
+    lab.obstacle = None
     await pass_time(8)
     assert not lab.starts
     await pass_time(5)
@@ -163,7 +163,7 @@ async def test_ten_thousand_wait_through_a_crash_and_more_are_refused(lab, autoj
     assert not lab.sales.find_refusal(sale.call.buyer, len(ids))
     await lab.sales.add(sale, {x: RunRecord(JOB, b"/p", (), sale=sale.call.id) for x in ids}, True)
     assert "10,000" in lab.sales.find_refusal(sale.call.buyer, 1)
-    lab.obstacle = ""
+    lab.obstacle = None
     await lab.crash("m1", 1)
     await pass_time(2)
     (entry,) = lab.sales.list_queue(b"other").entries

@@ -66,7 +66,7 @@ class Runner(StoredWare):
         return self._lab.obstacle
 
     def find_revocation(self, _):
-        return ""
+        return None
 
     async def collect(self, _):
         await self._node.services[RunStore].flush()
@@ -87,7 +87,7 @@ class Lab(Story):
     jobs = CORES
 
     def __init__(self, seed, folder, nursery, rate=100):
-        self.rates, self.plans, self.signals, self.obstacle = Rates(0, 0, rate), {}, [], ""
+        self.rates, self.plans, self.signals, self.obstacle = Rates(0, 0, rate), {}, [], None
         self.sim, self.starts = Simulation(seed, folder), Counter()
         own = self._equip, open_store, Sales, RunCover, lambda node: Runner(node, self)
         self.sim.services += own

@@ -85,7 +85,7 @@ class CommandRunner:
     def _is_served(self, buyer: bytes) -> bool:
         return self._rights.is_enabled and self._offers.serves_functions(buyer)
 
-    def find_obstacle(self, sale: Sale) -> str:
+    def find_obstacle(self, sale: Sale) -> str | None:
         buyer = sale.call.buyer
         if refusal := self._executor.guests.find_refusal(RunContext(buyer)):
             return f"it waits, since {refusal}"
@@ -95,9 +95,9 @@ class CommandRunner:
         is_granted = gpus and compute_peer_id(buyer) in self._offers.sharing.gpu
         if is_granted and not self._rights.read_grants(buyer).gpus:
             return "it waits, since no GPU passes its self-test"
-        return self._rights.obstacle[:200]
+        return self._rights.obstacle[:200] or None
 
-    def find_revocation(self, sale: Sale) -> str:
+    def find_revocation(self, sale: Sale) -> str | None:
         buyer = sale.call.buyer
         if buyer in self._node.lost_machines:
             return LOST_MACHINE
@@ -109,12 +109,12 @@ class CommandRunner:
         # The owner has lowered what the machine shares. Commands that have begun may finish.
         if not (sale.tally().started or self._executor.could_fit(sale.record.needs)):
             return TOO_LARGE
-        return ""
+        return None
 
     async def execute(self, sale: Sale, attempt: Attempt) -> Outcome:
         self._grants[attempt] = self._rights.read_grants(attempt.run.buyer)
         try:
-            if revocation := self.find_revocation(sale):
+            if (revocation := self.find_revocation(sale)) is not None:
                 return Outcome(failure=revocation)
             order = await self._read_order(sale, attempt.run)
             if order.has_terminal and not find_setsid():

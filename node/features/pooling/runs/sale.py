@@ -5,11 +5,18 @@ cost. It is the call's stopwatch, which shows core-seconds divided by the call's
 
 Invariants:
 - Each unfinished run is either in `_waiting` or in `_attempts`.
-- Waiting runs are in the machine's queue only while the sale has no obstacle.
+- Only `_change_state` changes the state. Waiting runs are in the machine's queue exactly while the
+  state is QUEUEING.
+- The state is not stored. A restored sale begins DORMANT.
 - A run's processes move only while its claim has cores and workers.
+- A forgotten sale never stores its record again.
+
+All methods run in the node's event loop, so others interleave only at an `await`. But the queue
+may call `_on_decision` during any change to it, even one by another sale.
 """
 
 import math
+from enum import Enum, auto
 from functools import partial
 from typing import Protocol
 
@@ -35,14 +42,29 @@ _UNFUNDED = "it waits for its buyer's credits or budget"
 _SAVE_SECONDS = 5.0
 
 
+class SaleState(Enum):
+    """Whether a sale's waiting runs may start, or why not. The first that applies is the state."""
+
+    FORGOTTEN = auto()
+    """The sale is over, and its record is deleted. This state is final."""
+    UNFUNDED = auto()
+    """Its buyer must pay more. The runs that have started are frozen."""
+    DORMANT = auto()
+    """`carry_out` has not begun, or has ended."""
+    BLOCKED = auto()
+    """The machine has an obstacle. The runs that have started go on."""
+    QUEUEING = auto()
+    """Its waiting runs start when their turn comes."""
+
+
 class Runner(Protocol):
     """Executes runs. The feature `exec` has one."""
 
-    def find_obstacle(self, sale: "Sale") -> str:
-        """Why no run of this sale can start now; empty if one can."""
+    def find_obstacle(self, sale: "Sale") -> str | None:
+        """Why no run of this sale can start now; None if one can."""
 
-    def find_revocation(self, sale: "Sale") -> str:
-        """Why the sale must end; empty if it may go on."""
+    def find_revocation(self, sale: "Sale") -> str | None:
+        """Why the sale must end; None if it may go on."""
 
     async def execute(self, sale: "Sale", attempt: Attempt) -> Outcome:
         """Prepare and start a run, and wait until its processes are gone."""
@@ -73,8 +95,8 @@ class Sale:
         self._attempts: dict[HostedRun, Attempt] = {}
         self._nursery: trio.Nursery | None = None
         self._has_ended = trio.Event()
-        self._machine_obstacle = ""
-        self._is_unfunded = self._is_queueing = self._is_forgotten = False
+        self._state = SaleState.DORMANT
+        self._machine_obstacle: str | None = None
         self._saved_at = -math.inf
         self._moved_at = trio.current_time()
 
@@ -86,7 +108,7 @@ class Sale:
         return Tally(len(self._waiting), len(self._attempts), self.record.done, self.record.failed)
 
     def save(self) -> None:
-        if self._is_forgotten:
+        if self._state is SaleState.FORGOTTEN:
             return
         self.record.terms = self.call.read_terms()
         self._store.put(("sale", self.call.buyer, self.call.id), self.record)
@@ -94,8 +116,30 @@ class Sale:
 
     def forget(self) -> None:
         """Delete the record of a sale that is over. Its runs stay."""
-        self._is_forgotten = True
+        self._change_state(SaleState.FORGOTTEN)
         self._store.put(("sale", self.call.buyer, self.call.id), None)
+
+    # --- the state --------------------------------------------------------------------------------
+
+    def _choose_funded_state(self) -> SaleState:
+        if self._nursery is None:
+            return SaleState.DORMANT
+        return SaleState.QUEUEING if self._machine_obstacle is None else SaleState.BLOCKED
+
+    def _update_state(self) -> None:
+        """Follow a change of the nursery or the obstacle. Only `set_frozen` ends UNFUNDED."""
+        if self._state not in (SaleState.FORGOTTEN, SaleState.UNFUNDED):
+            self._change_state(self._choose_funded_state())
+
+    def _change_state(self, state: SaleState) -> None:
+        previous = self._state
+        if previous in (state, SaleState.FORGOTTEN):
+            return
+        self._state = state
+        if state is SaleState.QUEUEING:
+            self._enqueue(list(self._waiting))
+        elif previous is SaleState.QUEUEING:
+            self._executor.admission.leave(*self._waiting.values())
 
     # --- the call's stopwatch ---------------------------------------------------------------------
 
@@ -125,11 +169,10 @@ class Sale:
 
     def set_frozen(self, cause: str, is_frozen: bool) -> None:
         """Stop or continue for want of payment. Frozen runs give up their cores."""
-        if is_frozen == self._is_unfunded:
+        if is_frozen == (self._state is SaleState.UNFUNDED):
             return
-        self._is_unfunded = is_frozen
         with self._executor.admission.gather_changes():  # the frozen go before the waiting
-            self._update_queue()
+            self._change_state(SaleState.UNFUNDED if is_frozen else self._choose_funded_state())
             for attempt in self._attempts.values():
                 attempt.set_unfunded(is_frozen)
 
@@ -143,7 +186,10 @@ class Sale:
     # --- waiting ----------------------------------------------------------------------------------
 
     def add(self, runs: list[HostedRun]) -> None:
-        """Take over stored runs. Each is new, or was loaded after a restart."""
+        """Take over stored runs. Each is new, or was loaded after a restart.
+
+        The sale may have been stopped while new runs were written. They then end with its outcome.
+        """
         for run in runs:
             run.call = self.call
         self._queue_or_end([run for run in runs if not run.state.is_over])
@@ -167,7 +213,7 @@ class Sale:
                 is_bulk=record.is_bulk,
                 bid=record.bid,
             )
-        if self._is_queueing:
+        if self._state is SaleState.QUEUEING:
             self._enqueue([run for run in runs if run in self._waiting])
         self._note_progress()
 
@@ -176,20 +222,10 @@ class Sale:
         self.record.is_open = False
         self._note_progress()
 
-    def set_obstacle(self, obstacle: str) -> None:
-        """Keep the waiting runs from starting for this reason, or let them if it is empty."""
+    def set_obstacle(self, obstacle: str | None) -> None:
+        """Keep the waiting runs from starting for this reason, or let them if it is None."""
         self._machine_obstacle = obstacle
-        self._update_queue()
-
-    def _update_queue(self) -> None:
-        may_start = bool(self._nursery) and not (self._machine_obstacle or self._is_unfunded)
-        if may_start == self._is_queueing:
-            return
-        self._is_queueing = may_start
-        if may_start:
-            self._enqueue(list(self._waiting))
-        else:
-            self._executor.admission.leave(*self._waiting.values())
+        self._update_state()
 
     def _enqueue(self, runs: list[HostedRun]) -> None:
         listeners = {self._waiting[run]: partial(self._on_decision, run) for run in runs}
@@ -197,7 +233,7 @@ class Sale:
 
     def explain_wait(self, run: HostedRun) -> str:
         """Why a run does not move now; empty if it does."""
-        if self._is_unfunded:
+        if self._state is SaleState.UNFUNDED:
             return _UNFUNDED
         if attempt := self._attempts.get(run):
             return attempt.explain_wait()
@@ -208,7 +244,10 @@ class Sale:
         return self._machine_obstacle or obstacle.value
 
     def withdraw(self, runs: list[HostedRun]) -> None:
-        """End those of these runs that wait, and have never started."""
+        """End those of these runs that wait, and have never started.
+
+        A withdrawal races with the run's turn. A run that has got its turn is left alone.
+        """
         fresh = [run for run in runs if run in self._waiting and not run.record.starts]
         self._end_waiting(fresh, WITHDRAWN)
 
@@ -224,12 +263,12 @@ class Sale:
         """Run all commands. If the node stops, those that have not started stay queued."""
         async with trio.open_nursery() as self._nursery:
             try:
-                self._update_queue()
+                self._update_state()
                 self._note_progress()
                 await self._has_ended.wait()
             finally:
                 self._nursery = None
-                self._update_queue()
+                self._update_state()
                 if self.call.is_cancelled:
                     self.stop(_CANCELLED, 0)
         record = self.record
@@ -246,7 +285,7 @@ class Sale:
     def _on_decision(self, run: HostedRun) -> None:
         """The queue has given cores to a run, or has taken them."""
         if run in self._waiting:
-            assert self._nursery is not None
+            assert self._nursery is not None  # the state is QUEUEING
             run.change_state(RunState.PREPARING)
             self._attempts[run] = Attempt(run, self._waiting.pop(run), self._executor)
             self._nursery.start_soon(self._attempt, self._attempts[run])
@@ -267,6 +306,7 @@ class Sale:
             try:
                 await self.runner.collect(run)
             finally:
+                # The run stays an attempt during `collect`, so the sale is not over before that.
                 del self._attempts[run]
                 self._queue_or_end([run])
 
@@ -293,6 +333,7 @@ class Sale:
         """End all runs. Running ones get TERM, and are killed after the grace period."""
         if self.is_over:
             return
+        # With this outcome, `_queue_or_end` ends every run that it gets later.
         self.record.outcome = Outcome(failure=reason)
         self.record.is_open = False
         self._end_waiting(list(self._waiting), self.record.outcome)
@@ -308,7 +349,8 @@ class Sale:
             attempt.tick()
         if self.read_ms() >= self.record.terms.limit_ms:
             self.stop("it has used all the time that its buyer pays for", 0)
-        is_waiting_for_buyer = self._is_unfunded or not (self._waiting or self._attempts)
+        has_runs = bool(self._waiting or self._attempts)
+        is_waiting_for_buyer = self._state is SaleState.UNFUNDED or not has_runs
         if not is_waiting_for_buyer:
             self._moved_at = trio.current_time()
         elif trio.current_time() > self._moved_at + STORED_RETENTION_MS / 1_000:

@@ -161,11 +161,11 @@ class Sales:
             for sale in self.list_unfinished():
                 sale.set_obstacle(self._find_obstacle(sale))
 
-    def _find_obstacle(self, sale: Sale) -> str:
+    def _find_obstacle(self, sale: Sale) -> str | None:
         return DRAINING if self.is_draining else sale.runner.find_obstacle(sale)
 
     def _supervise(self, sale: Sale) -> None:
-        if not sale.is_over and (reason := sale.runner.find_revocation(sale)):
+        if not sale.is_over and (reason := sale.runner.find_revocation(sale)) is not None:
             sale.stop(reason, 0)
         sale.tick()
         self._forget_if_released(sale)
