@@ -36,7 +36,8 @@ def forget_project(launch: Launch) -> int:
         _check_all_fetched(roots)
     if not peers:
         launch.display.print_status("no partner has had this project")
-    failure = ""
+    has_failed = False
+    reason = ""
     for peer in sorted(peers):
         seller = launch.link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
         _forget_answers(roots, peer)
@@ -45,13 +46,14 @@ def forget_project(launch: Launch) -> int:
                 _forget_root(seller, root)
             launch.display.print_status(f"{seller.name} has deleted its files of this project")
         except Problem as problem:
-            failure = problem.detail
-            launch.display.print_status(f"not deleted at {failure}")
-    if launch.options.on is None and not failure:
+            has_failed = True
+            reason = problem.detail
+            launch.display.print_status(f"not deleted at {reason}")
+    if launch.options.on is None and not has_failed:
         for history in _open_each(roots):
             history.forget(UNFETCHED_TOPIC)
-    launch.report(failure, done=int(not failure), failed=int(bool(failure)), closed=True)
-    return OWN_FAILURE_EXIT_CODE if failure else 0
+    launch.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
+    return OWN_FAILURE_EXIT_CODE if has_failed else 0
 
 
 def _open_each(roots: list[str]) -> Iterator[History]:

@@ -37,7 +37,14 @@ OFFSET_PAST_LOG_END = 1 << 62
 CONNECT_TIMEOUT_SECONDS = 30.0
 BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
-FORGOTTEN = "it no longer has this command"
+
+
+class CommandForgotten(Problem):
+    """The seller no longer has a command, so its results will never come."""
+
+    def __init__(self, seller: Seller) -> None:
+        problem = seller.make_problem("it no longer has this command")
+        super().__init__(problem.type, problem.detail)
 
 
 def encode_purchase(
@@ -66,8 +73,8 @@ class RemoteCommand:
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
-        self.phase = ""
-        """The reason why the command waits, from the last poll of `follow`."""
+        self.is_waiting = False
+        """Whether the command was waiting at the last poll of `follow`."""
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
@@ -106,7 +113,9 @@ class RemoteCommand:
                 raise problem
             empty_polls_max = _WITHHELD_POLLS_MAX if progress.is_known else 0
             if empty_polls > empty_polls_max:
-                raise self.seller.make_problem(progress.phase or FORGOTTEN)
+                if progress.is_waiting:
+                    raise self.seller.make_problem(progress.phase)
+                raise CommandForgotten(self.seller)
 
     def follow(
         self,
@@ -126,9 +135,10 @@ class RemoteCommand:
             offset += len(progress.log)
             for stream, data in messages.split_log(progress.log):
                 write(stream, data)
-            if progress.phase not in ("", phase):
+            if progress.is_waiting and progress.phase != phase:
                 on_phase(progress.phase)
-            phase = self.phase = progress.phase
+            phase = progress.phase
+            self.is_waiting = progress.is_waiting
             if progress.outcome is not None:
                 self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
                 if self._purchase is not None:

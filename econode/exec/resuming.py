@@ -25,7 +25,9 @@ class Item:
     is_local_only: bool = False
     failed_machines: set[str] = field(default_factory=set)
     moves: int = 0
+    has_succeeded: bool = False
     failure: str = "no machine could run it"
+    """The text for the user, if the input ends without having succeeded."""
 
 
 def name_topic(options: Options, token: str) -> str:
@@ -50,14 +52,14 @@ class ResumeLog:
         self._history.forget(self._topic)
 
     def skip_finished(self, items: Iterable[Item]) -> None:
-        """Give each item its key, and clear the failure of those that need not run again."""
+        """Give each item its key, and mark those that have succeeded before."""
         finished = self._history.read(self._topic)
         repeats = Counter[str]()
         for item in items:
             repeats[item.text] += 1
             item.key = b"%d %b" % (repeats[item.text], os.fsencode(item.text))
             if item.key in finished and finished[item.key] == self.fingerprint(item.text):
-                item.failure = ""
+                item.has_succeeded = True
 
     def note_success(self, key: bytes, text: str | bytes) -> None:
         self._history.put(self._topic, {key: self.fingerprint(text)})

@@ -15,8 +15,8 @@ from econode.exec.paths import PathNames
 from econode.exec.remote import (
     BILLING_TIMEOUT_SECONDS,
     CONNECT_TIMEOUT_SECONDS,
-    FORGOTTEN,
     OFFSET_PAST_LOG_END,
+    CommandForgotten,
     RemoteCommand,
 )
 from econode.exec.reporting import Reporter, has_failed
@@ -78,7 +78,7 @@ def _find_running(link: Link, job: JobShown) -> RemoteCommand:
     progress = command.poll(OFFSET_PAST_LOG_END)
     if not SellerAbilities.from_revision(progress.revision).has_streams:
         raise command.seller.make_problem("its release is too old for shells and ports")
-    if progress.phase:
+    if progress.is_waiting:
         link.display.print_status(f"{command.seller.name}: {progress.phase}")
     return command
 
@@ -328,9 +328,8 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     short_id = shorten(job.id)
     try:
         command = _find_command(link, job)
-    except Problem as problem:
-        if problem.detail.endswith(FORGOTTEN):
-            note_abandoned(project.history, short_id)
+    except CommandForgotten:
+        note_abandoned(project.history, short_id)
         raise
     outcome = command.poll(OFFSET_PAST_LOG_END).outcome
     seller = command.seller

@@ -206,6 +206,11 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     chunks: _Chunks = []
     """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
 
+    @property
+    def is_waiting(self) -> bool:
+        """Whether the command is queued, being prepared or frozen. No field but `phase` says so."""
+        return bool(self.phase)
+
 
 class Input(msgspec.Struct, frozen=True, tag="input"):
     """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""

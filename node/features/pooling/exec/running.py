@@ -28,7 +28,7 @@ from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.streams import Streams
 from node.features.pooling.exec.workspace import Workspace, list_variables
-from node.features.pooling.runs.attempt import Attempt
+from node.features.pooling.runs.attempt import Attempt, Stop
 from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.sale import Sale
 from node.features.pooling.runs.store import RunStore
@@ -80,7 +80,7 @@ class CommandRunner:
         buyer = attempt.run.buyer
         has_grants = self._rights.read_grants(buyer).covers(self._grants[attempt])
         if not (has_grants and self._is_served(buyer)):
-            attempt.stop(_REVOKED, 0)
+            attempt.stop(Stop(_REVOKED), 0)
 
     def _is_served(self, buyer: bytes) -> bool:
         return self._rights.is_enabled and self._offers.serves_functions(buyer)

@@ -26,7 +26,7 @@ from node.containers.spec import get_container_uid_gid
 from node.features.calls.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.pooling.exec.caches import HomeCaches
 from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.sale import WITHDRAWN
+from node.features.pooling.runs.records import is_withdrawal
 from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks
@@ -177,7 +177,7 @@ class Space:
         for id_, command in list(self.commands.items()):
             is_old = command.record.ended_ms < oldest_ms and command.call is None
             # A buyer that has crashed asks again whether a run was withdrawn.
-            may_be_asked = command.call is not None and command.record.outcome == WITHDRAWN
+            may_be_asked = command.call is not None and is_withdrawal(command.record.outcome)
             is_fetched = command.state is RunState.RELEASED and not may_be_asked
             if command.state.is_over and (is_old or (fetched_too and is_fetched)):
                 await self._drop_command(id_)

@@ -4,6 +4,7 @@ import math
 import signal
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from dataclasses import dataclass
 
 import trio
 
@@ -29,6 +30,15 @@ _SAMPLE_MS_MIN = 500
 _NO_CORES = "cores"
 
 
+@dataclass(frozen=True)
+class Stop:
+    """Why the seller has ended an attempt. `reason` is a text for the buyer."""
+
+    reason: str
+    is_shutdown: bool = False
+    """Whether the node is stopping. The run then gets no outcome here, since it may start again."""
+
+
 class Attempt:
     """The runner sets `time_limit_s`, and runs the processes inside `control`."""
 
@@ -43,7 +53,8 @@ class Attempt:
         self.visit = Visit(RunContext(run.buyer, terms, turn=self.turn), WARE, is_repeatable=False)
         self.time_limit_s = math.inf
         self._container: Container | None = None
-        self.stop_reason = ""
+        self.stopped_by: Stop | None = None
+        """The first stop, unless the executor has ended the visit for a reason of its own."""
         self._is_supervised = True
         self._workers_scope = trio.CancelScope()
         self._unfunded_at = math.inf
@@ -52,7 +63,7 @@ class Attempt:
         self._sampled_at_ms = self._sampled_cpu_ms = 0
 
     async def supervise(self, execute: Callable[["Attempt"], Awaitable[Outcome]]) -> Outcome | None:
-        """Execute the run, and give up its claim. None if it was killed; see `stop_reason`."""
+        """Execute the run, and give up its claim. None if it was killed; see `stopped_by`."""
         outcome = None
         try:
             with self._executor.guests.receive(self.visit):
@@ -62,7 +73,8 @@ class Attempt:
                     nursery.cancel_scope.cancel()
         finally:
             self._is_supervised = False
-            self.stop_reason = self.visit.ended_by or self.stop_reason
+            if self.visit.ended_by:
+                self.stopped_by = Stop(self.visit.ended_by)
             self._executor.admission.leave(self.claim)
         return outcome
 
@@ -131,16 +143,16 @@ class Attempt:
         self.run.record.ran_s += new_s
         return new_s, new_core_s
 
-    def stop(self, reason: str, grace_s: float) -> None:
+    def stop(self, cause: Stop, grace_s: float) -> None:
         """Send TERM, and kill the run after the grace period. A frozen one is killed at once."""
         if not self._is_supervised:
             return
         container = self.run.container
         if container is None or self.turn.is_frozen:
             grace_s = 0
-        elif grace_s and not self.stop_reason:
+        elif grace_s and self.stopped_by is None:
             container.send_signal(signal.SIGTERM)
-        self.stop_reason = self.stop_reason or reason
+        self.stopped_by = self.stopped_by or cause
         scope = self.visit.scope
         scope.deadline = min(scope.deadline, trio.current_time() + grace_s)
 
@@ -148,11 +160,12 @@ class Attempt:
         self._measure()
         if self.run.record.ran_s >= self.time_limit_s and not self.turn.is_frozen:
             limit = render_duration(round(1_000 * self.time_limit_s))
-            self.stop(f"it has reached its time limit of {limit}", TERM_SECONDS)
+            self.stop(Stop(f"it has reached its time limit of {limit}"), TERM_SECONDS)
         unfunded_s = trio.current_time() - self._unfunded_at
         is_abandoned = unfunded_s > max(FROZEN_SECONDS_MIN, self.turn.used_s)
         if is_abandoned and self._executor.admission.queue.is_in_the_way(self.claim):
-            self.stop("it stood still for want of credits, and others needed its memory or GPU", 0)
+            reason = "it stood still for want of credits, and others needed its memory or GPU"
+            self.stop(Stop(reason), 0)
 
     def _measure(self) -> None:
         if (container := self.run.container) is None:

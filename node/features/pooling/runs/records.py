@@ -8,6 +8,14 @@ from econode.formats.commands.queue_messages import NO_BID, Usage
 from econode.formats.commands.states import RunState
 from node.features.calls.calls.stored_calls import CallTerms
 
+WITHDRAWN = Outcome(failure="it was withdrawn before its start")
+"""The outcome of a withdrawn run. Stored records have no other sign of that, so its text is part of
+their format and must not change."""
+
+
+def is_withdrawal(outcome: Outcome | None) -> bool:
+    return outcome == WITHDRAWN
+
 
 class RunRecord(msgspec.Struct):
     """One command. `checkout` names its working folder until its changes are collected. `mounted`

@@ -27,16 +27,15 @@ from econode.formats.commands.queue_messages import NO_BID, QueueEntry, Tally
 from econode.formats.commands.states import RunState, choose_after_stop
 from node.features.calls.calls.kept_results import STORED_RETENTION_MS
 from node.features.calls.calls.stored_calls import StoredCall
-from node.features.pooling.runs.attempt import Attempt
+from node.features.pooling.runs.attempt import Attempt, Stop
 from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.records import SaleRecord
+from node.features.pooling.runs.records import WITHDRAWN, SaleRecord, is_withdrawal
 from node.features.pooling.runs.store import RunStore
 from node.machine.clock import read_clock_ms
 from node.work.executor import Executor
 from protocols.runs.queue import Claim, Obstacle
 
 NODE_STOPPED = "the seller's node has stopped during the command"
-WITHDRAWN = Outcome(failure="it was withdrawn before its start")
 _CANCELLED = "it was cancelled"
 _UNFUNDED = "it waits for its buyer's credits or budget"
 _SAVE_SECONDS = 5.0
@@ -297,11 +296,14 @@ class Sale:
             run.record.outcome = await attempt.supervise(partial(self.runner.execute, self))
         finally:
             self._count_cost(attempt)
-            reason = _CANCELLED if self.call.is_cancelled else attempt.stop_reason
-            if reason == NODE_STOPPED:
-                run.record.outcome = None
-            elif attempt.stop_reason or (reason and run.record.outcome is None):
-                run.record.outcome = Outcome(failure=reason)
+            # A stop races with the command's own exit, and wins even if there is an exit code.
+            # A cancelled call alone does not replace an outcome.
+            stop = attempt.stopped_by
+            if self.call.is_cancelled:
+                if stop is not None or run.record.outcome is None:
+                    run.record.outcome = Outcome(failure=_CANCELLED)
+            elif stop is not None:
+                run.record.outcome = None if stop.is_shutdown else Outcome(failure=stop.reason)
             self.save()
             try:
                 await self.runner.collect(run)
@@ -316,7 +318,7 @@ class Sale:
         record.has_lost_run |= outcome.is_lost
         if outcome.exit_code == 0:
             record.done += 1
-        elif outcome != WITHDRAWN:
+        elif not is_withdrawal(outcome):
             record.failed += 1
         if not record.is_array:
             record.outcome = outcome
@@ -337,11 +339,11 @@ class Sale:
         self.record.outcome = Outcome(failure=reason)
         self.record.is_open = False
         self._end_waiting(list(self._waiting), self.record.outcome)
-        self.stop_started(reason, grace_s)
+        self.stop_started(Stop(reason), grace_s)
 
-    def stop_started(self, reason: str, grace_s: float) -> None:
+    def stop_started(self, cause: Stop, grace_s: float) -> None:
         for attempt in self._attempts.values():
-            attempt.stop(reason, grace_s)
+            attempt.stop(cause, grace_s)
 
     def tick(self) -> None:
         """Measure the runs, and store what has changed. Call this about once a second."""

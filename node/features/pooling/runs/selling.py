@@ -22,9 +22,10 @@ from econode.formats.commands.states import RunState
 from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.stored_calls import StoredCall
 from node.features.calls.calls.wares import Work
+from node.features.pooling.runs.attempt import Stop
 from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.records import RunRecord, SaleRecord
-from node.features.pooling.runs.sale import NODE_STOPPED, WITHDRAWN, Runner, Sale
+from node.features.pooling.runs.records import RunRecord, SaleRecord, is_withdrawal
+from node.features.pooling.runs.sale import NODE_STOPPED, Runner, Sale
 from node.features.pooling.runs.store import RunStore
 from node.features.pooling.sharing.blocking import Blocking
 from node.machine.beat import await_beat
@@ -141,7 +142,7 @@ class Sales:
             return
         self.drain(inf)
         for sale in self._sales.values():
-            sale.stop_started(NODE_STOPPED, _STOP_GRACE_SECONDS)
+            sale.stop_started(Stop(NODE_STOPPED, is_shutdown=True), _STOP_GRACE_SECONDS)
         with trio.move_on_after(_STOP_SECONDS_MAX):
             while any(sale.tally().started for sale in self._sales.values()):
                 await trio.sleep(0.02)
@@ -249,9 +250,9 @@ class Sales:
         for sale_id in {run.record.sale for run in runs}:
             if sale := self.find(buyer, sale_id):
                 sale.withdraw(runs)
-        withdrawn = [run.id for run in runs if run.record.outcome == WITHDRAWN]
+        withdrawn = [run.id for run in runs if is_withdrawal(run.record.outcome)]
         for run in runs:
-            if run.record.outcome == WITHDRAWN and run.state is RunState.ENDED:
+            if is_withdrawal(run.record.outcome) and run.state is RunState.ENDED:
                 run.change_state(RunState.RELEASED)  # it has nothing to fetch
         await self._store.flush()
         return withdrawn

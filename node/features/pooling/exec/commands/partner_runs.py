@@ -80,7 +80,7 @@ class PartnerRuns:
         """The inputs that a checked seller should have at once."""
         if self._launch.checker.get_abilities(bid.peer).has_queue:
             return self._sweep.count_slots(bid, bid.cores)
-        running = sum(not command.phase for command in self._list_commands(bid.peer))
+        running = sum(not command.is_waiting for command in self._list_commands(bid.peer))
         cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
         return max(0 if self._local.slots else 1, self._sweep.count_slots(bid, cores))
 
@@ -151,7 +151,7 @@ class PartnerRuns:
         """Withdraw as many waiting inputs as idle machines can start now."""
         room = Counter({HOME: self._workers.work_list.count_idle(HOME)})
         for bid in bids:
-            if not any(command.phase for command in self._list_commands(bid.peer)):
+            if not any(command.is_waiting for command in self._list_commands(bid.peer)):
                 free_slots = self._sweep.count_slots(bid, bid.free_cores)
                 room[bid.peer] = min(free_slots, self._workers.work_list.count_idle(bid.peer))
         for ordered in self._ordered.copy():
@@ -159,7 +159,7 @@ class PartnerRuns:
             abilities = self._launch.checker.get_abilities(seller.peer)
             may_move = ordered.item.moves < MOVES_MAX and abilities.has_queue
             heirs = [x for x in +room if x not in {seller.peer, *ordered.item.failed_machines}]
-            if ordered.command.phase and may_move and heirs:
+            if ordered.command.is_waiting and may_move and heirs:
                 ordered.heir = heirs[0]
                 with suppress(Problem):  # its own thread deals with an unreachable seller
                     if _withdraw(seller.with_timeout(0), ordered.command.run):

@@ -65,7 +65,7 @@ class Sweep:
         raise Problem("invalid-request", detail, where="--resume", remedy=remedy)
 
     def list_unfinished(self) -> list[Item]:
-        return [item for item in self.items if item.failure]
+        return [item for item in self.items if not item.has_succeeded]
 
     def check_sellers(self) -> tuple[list[CommandBid], list[Problem]]:
         """The bids of the sellers that can run the command, and why the others cannot."""
@@ -99,7 +99,7 @@ class Sweep:
         path = find_path(shipment, item.text)
         if path in shipment.entries:
             item.path = path
-        elif item.failure and os.path.lexists(item.text):
+        elif not item.has_succeeded and os.path.lexists(item.text):
             is_included = os.path.abspath(os.fsencode(item.text)) in shipment.scan.included
             if not is_included:
                 item.is_local_only = True

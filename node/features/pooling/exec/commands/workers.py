@@ -89,11 +89,12 @@ class Workers:
                 file.seek(0)
                 while data := file.read(BATCH_BYTES):
                     self._display.write(stream, data)
-            item.failure = f"{failure}, {location}" if failure else ""
             self.runs_by_location[location] += 1
             if failure:
+                item.failure = f"{failure}, {location}"
                 self.failed += 1
             else:
+                item.has_succeeded = True
                 self.done += 1
                 self._resume_log.note_success(item.key, item.text)
         self.work_list.finish(item)
