@@ -1,4 +1,14 @@
-"""Runs one command at the best seller, as if it ran here."""
+"""Runs one command at the best seller, as if it ran here.
+
+Invariants:
+- A command goes to a second seller only after the first has confirmed its withdrawal, so it never
+  runs twice.
+- The baseline is saved before the order is sent, so `econode job fetch` can deliver the results
+  even if this process is killed.
+- A job counts as unfetched from its first output or its end, until its delivery has returned.
+
+The main thread follows the command. Further threads pass on its input and Ctrl-C.
+"""
 
 import os
 import select
@@ -107,6 +117,7 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
             better = _choose_bid(launch, allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
+        # The command may have got its turn since the poll. The seller then withdraws nothing.
         if command.seller.ask(Withdraw((command.run,)), Withdrawn).runs:
             launch.display.print_status(f"it leaves the queue of {command.seller.name}")
             return better
@@ -136,7 +147,10 @@ def _choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
 
 
 def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
-    """Returns the recipes of the project's manifest, and of the included files'."""
+    """Returns the recipes of the project's manifest, and of the included files'.
+
+    A file may change between the scan and its upload. The project is then scanned again.
+    """
 
     def attempt() -> tuple[bytes, bytes]:
         included = launch.packer.upload_surroundings(seller)
@@ -240,7 +254,10 @@ def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.
 
 
 def _report_failure(launch: Launch, reason: str) -> None:
-    """Tell the node why the command is given up. Without a reason, it counts as cancelled."""
+    """Tell the node why the command is given up. Without a reason, it counts as cancelled.
+
+    So this must precede the cancellation, which makes the node record the job's end.
+    """
     with suppress(Problem):  # the first error is the one to report
         if launch.link.call(SHOW, prefix=launch.link.job).state == "running":
             launch.report(reason, failed=1, closed=True)
@@ -263,7 +280,12 @@ def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
 
 
 class _InputForwarder:
-    """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process."""
+    """Passes input and Ctrl-C on. A second Ctrl-C kills the command, and a third this process.
+
+    There is no lock, since each field has one writer. The main thread sets `is_over` and, in its
+    signal handler, `interrupts`. The input's thread sets `problem` before it cancels the command,
+    so the main thread finds that problem once it sees the cancellation.
+    """
 
     def __init__(self, launch: Launch, command: RemoteCommand) -> None:
         self._launch = launch
@@ -285,6 +307,7 @@ class _InputForwarder:
         self.interrupts += 1
         if self.interrupts > 2:
             raise KeyboardInterrupt
+        # A signal handler interrupts the main thread anywhere, so another thread does the sending.
         start_thread(self._interrupt if self.interrupts == 1 else self._command.cancel)
 
     def _interrupt(self) -> None:

@@ -3,6 +3,13 @@
 The command talks to its node over a WebSocket, the "line" (`functions/line.py`). A
 message (pack) with a run's id is a purchase; any other is a request for the seller. The node itself
 waits for the outcome of detached commands.
+
+Invariants:
+- An order is checked and recorded only while its run is unknown here. A purchase with a known id
+  continues that run.
+- A token's order always names the token's own cache, and a token can clear only that cache.
+- A node that is stopping does not count a closed line as the user's cancellation.
+- A detached run has at most one `_await_detached` that waits, and none while a line attends it.
 """
 
 import signal
@@ -127,6 +134,8 @@ class CommandPurchases:
                 await await_beat(1.0)
 
     async def _await_detached(self, run: BoughtRun) -> None:
+        # Both `run` and `finish` start this task. The later one returns here: nothing is awaited
+        # between this test and `resume`, which marks the run as attended.
         if self._buyer.runs.find(run.id) is not run or self._buyer.runs.is_attended(run):
             return
         if (job := self._jobs.find(run.job)) and job.record.command:
@@ -139,7 +148,7 @@ class CommandPurchases:
         if (job := self._jobs.find(run.job)) is not None:
             self._experience.note_outcome(job, run.seller, outcome, run.paid)
             self._record_outcome(job, run.seller, outcome)
-        self._buyer.runs.finish(run, 0)
+        self._buyer.runs.finish(run, 0)  # only now, since this lets the seller release the run
         with suppress(OSError):  # the store's warning reports it
             await self._node.services[RunStore].flush()  # the seller soon forgets the outcome
 
@@ -176,6 +185,7 @@ class CommandPurchases:
             raise
         outcome = _decode_outcome(pieces)
         self._experience.note_outcome(job, purchase.seller, outcome, purchase.read_bill()[0])
+        # A withdrawn command has an empty tally. It goes to another seller, so its job stays open.
         has_moved = job.record.command is not None and outcome.tally == Tally()
         if not has_moved:
             self._record_outcome(job, purchase.seller, outcome)
