@@ -5,7 +5,7 @@ seller, and a capability is a kind of task. A seller may limit a capability to a
 `Served` is one entry of that list.
 """
 
-from typing import Annotated
+from typing import Annotated, NamedTuple
 
 import msgspec
 
@@ -26,8 +26,14 @@ Labels = Annotated[
 _Cores = Annotated[int, msgspec.Meta(ge=0, le=CORES_MAX)]
 _Gpus = Annotated[int, msgspec.Meta(ge=0, le=GPUS_MAX)]
 Avoided = Annotated[tuple[Mentioned, ...], msgspec.Meta(min_length=1, max_length=AVOIDED_MAX)]
-Amounts = tuple[int, int, int]
-"""Bytes of memory, cores and GPUs."""
+
+
+class Amounts(NamedTuple):
+    """Amounts of a machine's resources. Records store them as an array in this order."""
+
+    memory_bytes: int
+    cores: int
+    gpus: int
 
 
 class Needs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -41,7 +47,7 @@ class Needs(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     @property
     def amounts(self) -> Amounts:
-        return self.memory_bytes, self.cores, self.gpus
+        return Amounts(self.memory_bytes, self.cores, self.gpus)
 
 
 class Resources(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -57,7 +63,7 @@ class Resources(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     @property
     def amounts(self) -> Amounts:
         """The memory, cores and GPUs that all runs may take together."""
-        return max(self.memory_bytes, self.memory_total_bytes), self.cores, self.gpus
+        return Amounts(max(self.memory_bytes, self.memory_total_bytes), self.cores, self.gpus)
 
     def meets(self, needs: Needs) -> bool:
         """Whether the idle machine could run a task with these needs."""
@@ -84,7 +90,7 @@ ServedList = Annotated[tuple[Served, ...], msgspec.Meta(min_length=1, max_length
 def subtract(available: Amounts, used: Amounts) -> Amounts:
     memory, cores, gpus = available
     used_memory, used_cores, used_gpus = used
-    return memory - used_memory, cores - used_cores, gpus - used_gpus
+    return Amounts(memory - used_memory, cores - used_cores, gpus - used_gpus)
 
 
 def is_within(wanted: Amounts, available: Amounts) -> bool:

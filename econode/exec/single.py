@@ -2,10 +2,11 @@
 
 Invariants:
 - A command goes to a second seller only after the first has confirmed its withdrawal, so it never
-  runs twice.
+  runs at both.
 - The baseline is saved before the order is sent, so `econode job fetch` can deliver the results
   even if this process is killed.
-- A job counts as unfetched from its first output or its end, until its delivery has returned.
+- An attended job counts as unfetched from its first output or its end at the latest, until its
+  delivery has returned.
 
 The main thread follows the command. Further threads pass on its input and Ctrl-C.
 """

@@ -30,6 +30,7 @@ sellers get the task.
 """
 
 Fit = Literal["fits", "busy", "never"]
+_NOTHING = Amounts(0, 0, 0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,7 +49,7 @@ class Load:
     backlog_ms: int = 0
     input_bytes_max: int = BLOB_BYTES_MAX
     whole: Amounts | None = None
-    left: Amounts = (0, 0, 0)
+    left: Amounts = _NOTHING
 
     @property
     def mean_ms(self) -> int:

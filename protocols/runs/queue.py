@@ -76,7 +76,7 @@ class Claim:
 
     @property
     def cores(self) -> int:
-        return self.needs[1]
+        return self.needs.cores
 
     @property
     def line(self) -> tuple[object, ...]:
@@ -85,8 +85,8 @@ class Claim:
         return self.buyer, self.needs, self.bid, flags
 
     def count_amounts(self, with_cores: bool) -> Amounts:
-        memory_bytes, cores, gpus = self.needs
-        return max(memory_bytes, self.used_memory_bytes), cores if with_cores else 0, gpus
+        memory_bytes = max(self.needs.memory_bytes, self.used_memory_bytes)
+        return Amounts(memory_bytes, self.needs.cores if with_cores else 0, self.needs.gpus)
 
 
 class FairQueue:
@@ -169,19 +169,18 @@ class FairQueue:
         """The free amounts, less those that are waited for. They may be negative."""
         wanted = [self._count_lacking(claim) for claim in self._resuming]
         for line in self._lines.values():
-            memory_bytes, cores, gpus = next(iter(line)).needs
-            wanted.append((memory_bytes * len(line), cores * len(line), gpus * len(line)))
+            needs = next(iter(line)).needs
+            wanted.append(Amounts(*(amount * len(line) for amount in needs)))
         return _deduct(self.count_free(), wanted)
 
     def find_obstacle(self, claim: Claim, free: Amounts) -> Obstacle | None:
         """Why a claim could not start in the `free` amounts, even if it were its turn."""
-        memory_bytes, cores, gpus = self._count_lacking(claim)
-        free_bytes, free_cores, free_gpus = free
-        if gpus > max(0, free_gpus):
+        lacking = self._count_lacking(claim)
+        if lacking.gpus > max(0, free.gpus):
             return Obstacle.GPUS
-        if cores > max(0, free_cores):
+        if lacking.cores > max(0, free.cores):
             return Obstacle.CORES
-        if memory_bytes > max(0, free_bytes):
+        if lacking.memory_bytes > max(0, free.memory_bytes):
             return Obstacle.MEMORY
         if claim.borrows and claim not in self.started and not self._may_borrow(claim):
             return Obstacle.LOAD
@@ -192,28 +191,30 @@ class FairQueue:
         free = self.count_free()
         running = (claim.count_amounts(True) for claim in self.started if claim.has_cores)
         free_without = _deduct(self.capacity, running)
-        memory_bytes, _, gpus = suspended.count_amounts(False)
+        held = suspended.count_amounts(with_cores=False)
         for claim in self.list_next():
             obstacle = self.find_obstacle(claim, free)
-            is_cause = gpus if obstacle is Obstacle.GPUS else obstacle and memory_bytes
-            if is_cause and self.find_obstacle(claim, free_without) is None:
+            if obstacle is None:
+                continue
+            may_be_cause = held.gpus > 0 if obstacle is Obstacle.GPUS else held.memory_bytes > 0
+            if may_be_cause and self.find_obstacle(claim, free_without) is None:
                 return True
         return False
 
     def _count_lacking(self, claim: Claim) -> Amounts:
-        memory_bytes, cores, gpus = claim.needs
+        needs = claim.needs
         if claim in self.started:
-            return 0, cores, 0
-        if claim.may_suspend and not memory_bytes:
-            memory_bytes = int(_MEMORY_ROOM * self.capacity[0])
-        return memory_bytes, cores, gpus
+            return Amounts(memory_bytes=0, cores=needs.cores, gpus=0)
+        if claim.may_suspend and needs.memory_bytes == 0:
+            return needs._replace(memory_bytes=int(_MEMORY_ROOM * self.capacity.memory_bytes))
+        return needs
 
     def _may_borrow(self, claim: Claim) -> bool:
         """Whether the measured load leaves room for it, or its buyer has less than its share."""
         running = [other for other in self.started if other.has_cores]
         if not any(other.borrows and other.buyer == claim.buyer for other in running):
             return True
-        cores = self.capacity[1]
+        cores = self.capacity.cores
         loads: dict[bytes, float] = {}
         for other in running:
             load: float = other.cores
@@ -229,13 +230,14 @@ class FairQueue:
 
     def _weigh(self) -> None:
         """Count each running claim by the resource of which it has the largest part, in cores."""
-        all_bytes, all_cores, all_gpus = self.capacity
+        capacity = self.capacity
         self._weights = {}
         for claim in self.started:
             if claim.has_cores:
-                memory_bytes, cores, gpus = claim.needs
-                part = max(memory_bytes / (all_bytes or inf), gpus / (all_gpus or inf))
-                weight = max(cores, claim.used_cores or 0, part * all_cores)
+                memory_part = claim.needs.memory_bytes / (capacity.memory_bytes or inf)
+                gpu_part = claim.needs.gpus / (capacity.gpus or inf)
+                part = max(memory_part, gpu_part)
+                weight = max(claim.cores, claim.used_cores or 0, part * capacity.cores)
                 self._weights[claim.buyer] = self._weights.get(claim.buyer, 0.0) + weight
 
     def _read_use(self, buyer: bytes) -> float:
@@ -277,13 +279,12 @@ class FairQueue:
         """The newest of a claim's passers whose cores would let it start; empty if none would."""
         if not claim.passers:
             return []
-        free_bytes, free_cores, free_gpus = free
         in_the_way = []
         for other in reversed(self.started):
             if other.has_cores and other.may_suspend and other in claim.passers:
                 in_the_way.append(other)
-                free_cores += other.cores
-                if self.find_obstacle(claim, (free_bytes, free_cores, free_gpus)) is None:
+                free = free._replace(cores=free.cores + other.cores)
+                if self.find_obstacle(claim, free) is None:
                     return in_the_way
         return []
 
@@ -311,7 +312,7 @@ class FairQueue:
         has_right = first.goes_first or first.bid > NO_BID or first.owed_since < inf
         if has_right or first.buyer not in self._weights:
             return None
-        share = self.capacity[1] / (len(self._weights) + 1)
+        share = self.capacity.cores / (len(self._weights) + 1)
         for claim in waiting:
             if claim.buyer not in self._weights and claim.cores <= share:
                 fits = self.find_obstacle(claim, free) is None

@@ -5,7 +5,7 @@ from collections.abc import Callable
 from crdt.facts.resources import Amounts
 from protocols.runs.queue import Claim, FairQueue, Obstacle
 
-ONE_SLOT = (0, 1, 0)
+ONE_SLOT = Amounts(memory_bytes=0, cores=1, gpus=0)
 
 
 class SlotQueue(FairQueue):
@@ -16,7 +16,7 @@ class SlotQueue(FairQueue):
     """
 
     def __init__(self) -> None:
-        super().__init__((0, 0, 0), half_life_s=1.0)
+        super().__init__(Amounts(0, 0, 0), half_life_s=1.0)
         self._ticks = 0
 
     def enter(self, claim: Claim) -> None:
@@ -28,7 +28,7 @@ class SlotQueue(FairQueue):
 
     def assign(self, slots: int) -> list[Claim]:
         """Give out the free ones of so many slots. Returns the claims that have got one."""
-        self.capacity = (0, slots, 0)
+        self.capacity = Amounts(memory_bytes=0, cores=slots, gpus=0)
         return self.decide(self._ticks)
 
 

@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
+from crdt.facts.resources import Amounts
 from econode.formats.commands.queue_messages import NO_BID
 from econode.formats.commands.states import NEXT_STATES, RunState, choose_after_stop
 from protocols.runs.queue import Claim, FairQueue
@@ -56,7 +57,7 @@ class Machine:
     def __init__(self, cores: int, speed: float = 1.0, kind: type[FairQueue] = FairQueue) -> None:
         self.cores = cores
         self.speed = speed
-        self.queue = kind((0, cores, 0))
+        self.queue = kind(Amounts(0, cores, 0))
         self.jobs: dict[Claim, Job] = {}
         self.now = 0.0
         self.next_event_at = inf
@@ -64,7 +65,7 @@ class Machine:
         self.on_end: Callable[[Job], None] = lambda _: None
 
     def add(self, job: Job, bid: int = NO_BID) -> Claim:
-        claim = Claim(job.buyer, (0, job.cores, 0), may_suspend=True, bid=bid)
+        claim = Claim(job.buyer, Amounts(0, job.cores, 0), may_suspend=True, bid=bid)
         self.jobs[claim] = job
         self.queue.add(claim, self.now)
         return claim

@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from crdt.facts.resources import Resources
+from crdt.facts.resources import Amounts, Resources
 from node.containers.spec import Grants
 from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.ware import CommandSales
@@ -47,7 +47,7 @@ async def test_the_gpus_of_three_equal_commands(asked, working, is_shared, devic
     sales._rights = SimpleNamespace(read_grants=lambda _: grants)
     runner._executor = SimpleNamespace(admission=admission)
     order = SimpleNamespace(gpus=asked, is_one_of_many=False)
-    needs = 0, 1, sales._count_gpus(b"buyer", order)
+    needs = Amounts(0, 1, sales._count_gpus(b"buyer", order))
     admission.join({Claim(b"buyer", needs): lambda: None for _ in range(3)})
     attempts = [Mock(claim=claim) for claim in admission.queue.started]
     runner._grants = dict.fromkeys(attempts, grants)

@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from crdt.facts.resources import Amounts
 from devnet.sim.queues.market import Rules, World
 from econode.exec import award
 from econode.exec.award import Demand, Offer
@@ -35,7 +36,7 @@ from tests.features.runs.test_queue import Machine
     ],
 )
 async def test_the_rate_follows_the_load_unless_the_owner_has_fixed_it(posted, settings, rates):
-    machine = Machine((0, 4, 0))
+    machine = Machine(Amounts(0, 4, 0))
     executor = SimpleNamespace(admission=SimpleNamespace(queue=machine))
     offers = SimpleNamespace(sharing=Sharing(**settings))
     pricing = Pricing(SimpleNamespace(services={Offers: offers}, executor=executor))
@@ -48,7 +49,7 @@ async def test_the_rate_follows_the_load_unless_the_owner_has_fixed_it(posted, s
 
 
 def test_a_bid_waits_longer_for_more_cores_and_behind_the_buyers_own_jobs():
-    machine = Machine((0, 8, 0))
+    machine = Machine(Amounts(0, 8, 0))
     for cores in (2, 2, 2, 8, 8):
         machine.ask(b"ann", cores)
     own, other = (make_bid(machine, buyer, 100, 600) for buyer in (b"ann", b"cy"))

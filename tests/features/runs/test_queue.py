@@ -5,7 +5,7 @@ from statistics import mean
 
 import pytest
 
-from crdt.facts.resources import is_within
+from crdt.facts.resources import Amounts, is_within
 from devnet.sim.queues.machine import DAY_S, ArrivalQueue
 from devnet.sim.queues.weeks import simulate_week
 from protocols.runs.queue import GRACE_SECONDS, OVERDUE_SECONDS, Claim, FairQueue, Obstacle
@@ -15,7 +15,7 @@ class Machine(FairQueue):
     now = 0
 
     def ask(self, buyer, cores=1, memory=0, gpus=0, **more):
-        claim = Claim(buyer, (memory, cores, gpus), **{"may_suspend": True} | more)
+        claim = Claim(buyer, Amounts(memory, cores, gpus), **{"may_suspend": True} | more)
         self.add(claim, self.now)
         self.decide(self.now)
         return claim
@@ -29,7 +29,7 @@ class Machine(FairQueue):
 
 @pytest.mark.parametrize("past_use", [0, 1e9])
 def test_a_lone_command_waits_for_one_input_of_a_sweep_and_not_for_all(past_use):
-    machine = Machine((0, 4, 0))
+    machine = Machine(Amounts(0, 4, 0))
     machine.use.by_buyer[b"cy"] = past_use
     sweep = [machine.ask(b"ann", is_bulk=True) for _ in range(99)]
     lone = machine.ask(b"cy")
@@ -39,7 +39,7 @@ def test_a_lone_command_waits_for_one_input_of_a_sweep_and_not_for_all(past_use)
 
 
 def test_small_jobs_pass_a_wide_one_until_only_they_are_in_its_way():
-    machine = Machine((0, 4, 0))
+    machine = Machine(Amounts(0, 4, 0))
     serial, wide, small = machine.ask(b"bob"), machine.ask(b"bob", 4), machine.ask(b"bob")
     assert (wide.has_cores, small.has_cores) == (False, True)
     assert machine.end(serial) == []
@@ -49,7 +49,7 @@ def test_small_jobs_pass_a_wide_one_until_only_they_are_in_its_way():
 
 
 def test_a_passer_leaves_the_memory_and_gpus_that_it_could_not_give_back():
-    machine = Machine((100, 4, 2))
+    machine = Machine(Amounts(100, 4, 2))
     first = machine.ask(b"a", gpus=1)
     large = machine.ask(b"a", memory=80, gpus=2)
     later = [machine.ask(b"a", **x) for x in ({"gpus": 1}, {"memory": 30}, {"memory": 20})]
@@ -58,7 +58,7 @@ def test_a_passer_leaves_the_memory_and_gpus_that_it_could_not_give_back():
 
 
 def test_a_frozen_run_is_in_the_way_only_by_its_memory_or_gpu():
-    machine = Machine((100, 4, 1))
+    machine = Machine(Amounts(100, 4, 1))
     frozen = machine.ask(b"a", 4, gpus=1)
     machine.suspend(frozen)
     assert (machine.ask(b"b").has_cores, machine.is_in_the_way(frozen)) == (True, False)
@@ -66,7 +66,7 @@ def test_a_frozen_run_is_in_the_way_only_by_its_memory_or_gpu():
 
 
 def test_a_greedy_borrower_keeps_only_its_own_buyer_waiting():
-    machine = Machine((0, 8, 0))
+    machine = Machine(Amounts(0, 8, 0))
     first, second = (machine.ask(b"a", borrows=True) for _ in range(2))
     first.used_cores = 8
     assert machine.find_obstacle(second, machine.count_free()) is Obstacle.LOAD
@@ -77,7 +77,7 @@ def test_a_greedy_borrower_keeps_only_its_own_buyer_waiting():
     ("others", "price"), [([], 100), ([100], 125), ([100, 150, 200], 200), ([300], 300)]
 )
 def test_the_highest_bid_is_next_at_the_second_price(others, price):
-    machine = Machine((0, 1, 0))
+    machine = Machine(Amounts(0, 1, 0))
     running = machine.ask(b"x")
     urgent, _ = machine.ask(b"cy", bid=300), machine.ask(b"cy", bid=290)
     for number, bid in enumerate(others):
@@ -87,7 +87,7 @@ def test_the_highest_bid_is_next_at_the_second_price(others, price):
 
 
 def test_endless_bids_starve_nobody():
-    machine = Machine((0, 1, 0))
+    machine = Machine(Amounts(0, 1, 0))
     bids = [machine.ask(b"rich", bid=1_000) for _ in range(9)]
     plain = machine.ask(b"poor")
     assert machine.end(bids[0]) == [bids[1]]
@@ -96,7 +96,7 @@ def test_endless_bids_starve_nobody():
 
 @pytest.mark.parametrize("seed", range(30))
 def test_any_mix_stays_within_the_machine_and_is_served(seed):
-    chance, machine, left = random.Random(seed), Machine((100, 8, 2)), set()
+    chance, machine, left = random.Random(seed), Machine(Amounts(100, 8, 2)), set()
     for step in range(400):
         if step < 100:
             amounts = chance.choice([1, 1, 2, 8]), chance.choice([0, 30, 100]), chance.randint(0, 2)

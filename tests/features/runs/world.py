@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import trio
 from msgspec import UNSET
 
-from crdt.facts.resources import Resources
+from crdt.facts.resources import Amounts, Resources
 from econode.formats.commands import messages
 from econode.formats.commands.messages import WARE, Outcome
 from econode.formats.commands.states import RunState
@@ -123,7 +123,7 @@ class Lab(Story):
             created_ms=0,
             terms=call.read_terms(),
             width=decode_input(work.data)[0].cores,
-            needs=(0, plan.cores or 1, 0),
+            needs=Amounts(0, plan.cores or 1, 0),
             borrows=not plan.cores,
             may_retry=bool(plan.retry),
         )

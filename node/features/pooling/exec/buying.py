@@ -9,7 +9,7 @@ Invariants:
   continues that run.
 - A token's order always names the token's own cache, and a token can clear only that cache.
 - A node that is stopping does not count a closed line as the user's cancellation.
-- A detached run has at most one `_await_detached` that waits, and none while a line attends it.
+- `_await_detached` never waits for a run that a line or another such task attends already.
 """
 
 import signal

@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 
 import trio
 
+from crdt.facts.resources import Amounts
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.messages import WARE, Order, Outcome
@@ -199,7 +200,7 @@ class CommandSales(StoredWare):
             terms=terms,
             bid=order.bid if may_bid else NO_BID,
             width=width,
-            needs=(head.memory_bytes, cores, self._count_gpus(call.buyer, order)),
+            needs=Amounts(head.memory_bytes, cores, self._count_gpus(call.buyer, order)),
             borrows=borrows,
             may_retry=order.may_retry,
             is_array=order.is_array,

@@ -126,7 +126,7 @@ class Sale:
         return SaleState.QUEUEING if self._machine_obstacle is None else SaleState.BLOCKED
 
     def _update_state(self) -> None:
-        """Follow a change of the nursery or the obstacle. Only `set_frozen` ends UNFUNDED."""
+        """Follow a change of the nursery or the obstacle. Neither ends UNFUNDED."""
         if self._state not in (SaleState.FORGOTTEN, SaleState.UNFUNDED):
             self._change_state(self._choose_funded_state())
 

@@ -281,7 +281,7 @@ class Sales:
         entries = tuple(_redact(sale.describe(), viewer, job) for sale in sales[:ENTRIES_MAX])
         executor = self._node.executor
         cores = self.count_cores()
-        free_cores = min(cores - executor.count_busy(), executor.admission.queue.count_free()[1])
+        free_cores = min(cores - executor.count_busy(), executor.admission.queue.count_free().cores)
         return QueueListing(cores, max(0, free_cores), entries, len(sales) - len(entries))
 
 
