@@ -30,7 +30,7 @@ from node.features.pooling.runs.records import is_withdrawal
 from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks
-from node.folders.chunk_store import ChunkStore
+from node.folders.chunk_store import ChunkStore, NewerStore
 from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
@@ -278,6 +278,8 @@ class CommandStorage:
     async def _evict(self, space: Space, unused_s: float) -> None:
         try:
             await space.evict(unused_s)
+        except NewerStore as error:
+            self._warning = f"{space.folder} cannot be tidied: {error.strerror}"
         except OSError as error:
             self._warning = f"{space.folder} cannot be tidied: {error.strerror}; fix or delete it"
 
