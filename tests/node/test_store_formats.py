@@ -206,7 +206,7 @@ async def test_a_rewind_leaves_newer_a2a_tasks_alone_and_raises_an_alarm(tmp_pat
         SimpleNamespace(place=place, position=3, is_exact=True, is_log_whole=succeed)
     )
     (alarm,) = files.list_alarms()
-    assert alarm.endswith("up to version 1; upgrade Econode")
+    assert alarm.endswith("up to version 1; stop the node, and move the file away")
     assert read_files(tmp_path) == before
 
 

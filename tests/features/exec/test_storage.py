@@ -2,7 +2,9 @@
 
 import os
 import random
+import sqlite3
 from collections import defaultdict
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
@@ -18,6 +20,7 @@ from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.records import RunRecord
 from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
+from node.folders.surroundings import create_surroundings
 from node.home.config import Config, Storage
 
 MB = 1_000_000
@@ -73,3 +76,16 @@ async def test_the_quota(tmp_path, monkeypatch):
     assert not any(space.store.flag_lacking(result))
     run.change_state(RunState.RELEASED)
     await disk.ensure_free_bytes(space, 9 * MB)
+
+
+def test_files_from_outside_the_project_stay_if_a_newer_release_wrote_the_store(tmp_path):
+    run = HostedRun(RunStore(tmp_path), b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
+    space = storage.Space(tmp_path / (b"a" * 32).hex(), {})
+    with closing(sqlite3.connect(space.folder / "chunks.sqlite3")) as db:
+        db.execute("PRAGMA user_version = 7")
+    run.folder.mkdir()
+    home = create_surroundings(run.surroundings, b"/p")[0].source
+    (home / "model.pt").write_text("weights")
+    space.collect_leftovers(run)
+    assert (home / "model.pt").exists()
+    assert not run.record.leftovers.lost

@@ -90,11 +90,11 @@ class SideFiles:
             try:
                 await self._node.services[service].rewind(cut)
             except (Problem, NewerFormat, sqlite3.Error) as error:
-                is_newer = isinstance(error, NewerFormat)  # its message includes the remedy
-                remedy = "" if is_newer else "; stop the node, and move the file away"
+                # An upgrade is no remedy here, since the cut is not applied again after it.
+                cause = error.detail if isinstance(error, NewerFormat) else error
                 self._alarms[name] = (
                     f"{name} may still refer to the history that was given up at position"
-                    f" {cut.position}: {error}{remedy}"
+                    f" {cut.position}: {cause}; stop the node, and move the file away"
                 )
                 logger.error("%s", self._alarms[name], extra=about("file_not_rewound", file=name))
         if cut.is_exact:

@@ -134,6 +134,8 @@ class Space:
         record = command.record
         try:
             record.leftovers = collect_leftovers(command.surroundings, record.path, self.store)
+        except NewerStore:
+            return  # the files stay, for the release that can store them
         except OSError as error:
             loss = f"any files outside the project ({error.strerror})"
             record.leftovers = Leftovers(lost=(loss.encode(),))
