@@ -223,9 +223,10 @@ chaos: setup ## Let things go wrong in a local network, one plan after the other
 bench: setup ## Measure; ARGS="limits"
 	@$(BIN)/econode bench $(ARGS)
 
-sim-queues: setup ## Simulate 10,000 weeks of a seller's queue, and the market for commands
+sim-queues: setup ## Simulate 10,000 weeks of a seller's queue, the market for commands, and 10,000 sweeps
 	$(BIN)/python -m devnet.sim.queues.weeks 10000
 	$(BIN)/python -m devnet.sim.queues.figures 20
+	$(BIN)/python -m devnet.sim.queues.sweeps 10000
 
 .PHONY: sim-queues
 sim-nightly: setup ## Simulate all night: seeds, Twins scenarios, defects; ends with 1 at a violation

@@ -43,6 +43,7 @@ nav:
       - install.md
       - exec.md
       - projects.md
+      - sweeps.md
       - queue.md
       - automation.md
       - pool.md
@@ -70,6 +71,7 @@ nav:
           - reference/functions.md
           - reference/multiprocessing.md
           - reference/jobs.md
+          - reference/sweeps.md
           - reference/calls.md
           - reference/model-api.md
           - reference/model-routing.md

@@ -383,7 +383,11 @@ class JobShown(TypedDict):
     `created_ms` until a single or detached `exec` began to run.
 
     `token_id` names the access token that began the job, and is null for the owner. A `foreign` job
-    was begun by somebody other than the one who asks."""
+    was begun by somebody other than the one who asks.
+
+    `after` is the id of the job that this one follows. Until it has that job's files, `chain` is
+    `waiting`, or `paused` if the user must act; `waits` then says how. A single detached command is
+    `moving` while it is between two sellers."""
 
     id: str
     name: str
@@ -413,6 +417,9 @@ class JobShown(TypedDict):
     queued_ms: int
     token_id: int | None
     foreign: bool
+    after: str | None
+    chain: Literal["paused", "waiting"] | None
+    moving: bool
 
 
 class JobPage(TypedDict):

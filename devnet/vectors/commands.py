@@ -17,7 +17,14 @@ from devnet.vectors.places import CLIENT, digest
 from econode.formats.commands import queue_messages as runs
 from econode.formats.commands import streams
 from econode.formats.commands.manifest import make_key
-from econode.formats.commands.messages import MESSAGE_BYTES_MAX, Order, Outcome, Request
+from econode.formats.commands.messages import (
+    MESSAGE_BYTES_MAX,
+    Order,
+    Outcome,
+    Request,
+    RunStatus,
+    Surveyed,
+)
 from econode.formats.commands.queue_messages import BID_MAX, NO_BID
 from econode.formats.commands.states import RunState
 
@@ -60,6 +67,19 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (runs.Withdrawn((_RUN,)), [("runs", [_RUN + b"\0"])]),
     (runs.ListQueue(wants_prices=True), []),
     (runs.QueueListing(4, 1, (_ENTRY,), 0, (runs.PricePoint(9_000, 162, 125),)), [("cores", -1)]),
+    (runs.Survey((_RUN,)), [("runs", [_RUN[:-1]])]),
+    (
+        Surveyed(
+            (RunStatus(), RunStatus(RunState.ENDED, Outcome(failure="full", has_begun=False)))
+        ),
+        [("runs", [["asleep", None]])],
+    ),
+    (runs.SetPause(_RUN, 60), [("seconds", 61), ("sale", b"")]),
+    (
+        runs.Follow(_RUN, 1, after=((_JOB, 60),), edited={b"table.csv": digest("table")[:20]}),
+        [("number", -1), ("after", [[_JOB[:-1], 1]])],
+    ),
+    (runs.Following(False, "all.log"), [("conflict", "x" * 201)]),
     (runs.Inspect(_RUN), [_SHORT_ID]),
     (
         runs.Inspection(RunState.RUNNING, _USAGE),

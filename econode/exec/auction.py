@@ -38,6 +38,8 @@ class Auction:
         self.project_bytes = 0
         self.holder = ""
         """The seller of the newest held results. Only a run there continues from them."""
+        self.predecessors_seller = ""
+        """The seller of the jobs that this one follows. There it can start without this node."""
         self.bids: list[CommandBid] = []
         """The latest result of `list_bids`."""
         self._prefetched: Future[list[CommandBid]] | None = Future()
@@ -59,7 +61,8 @@ class Auction:
         return self.bids
 
     def _rank(self, bid: CommandBid) -> tuple[float, ...]:
-        return bid.peer != self.holder, not self._is_allowed(bid), *self._score(bid)
+        is_preferred = bid.peer == (self.predecessors_seller or self.holder)
+        return not is_preferred, not self._is_allowed(bid), *self._score(bid)
 
     def _ask_bids(self) -> list[CommandBid]:
         options = self._options
@@ -114,6 +117,8 @@ class Auction:
     def explain_win(self, winner: CommandBid) -> str:
         if self._options.on is not None and len(self.bids) == 1:
             return "you chose it"
+        if winner.peer == self.predecessors_seller:
+            return "it has the job before it"
         behind = self.bids[self.bids.index(winner) + 1 :]
         if not (rivals := list(filter(self._could_run, behind))):
             return "it is the only bidder" if len(self.bids) == 1 else "no other can run it"

@@ -125,6 +125,7 @@ class SellerChecker:
             "--retry": (options.may_retry, abilities.has_queue),
             "--tty": (options.has_terminal, abilities.has_streams),
             "--port": (options.ports, abilities.has_streams),
+            "--after": (options.after and options.is_detached, abilities.runs_chains),
             "--urgent": (options.bid > NO_BID, abilities.has_queue),
         }
         for name, (value, is_supported) in typed.items():
@@ -173,7 +174,7 @@ class SellerChecker:
         if self._is_held(program):  # an earlier run has built it there
             return "", ""
         if not os.path.isfile(program):
-            return program, ""
+            return "" if self._options.after else program, ""  # the job before it may build it
         with open(program, "rb") as file:
             head = file.read(256)
         if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):

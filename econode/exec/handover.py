@@ -40,6 +40,7 @@ class CommandOptions(TypedDict, total=False):
         outputs: Folders in which the command may write, replace and delete any data.
         detach: End once the partner has everything. The command then outlasts this program.
         retry: After the partner's reboot, begin again with the files so far.
+        after: The id of a job. The command starts once that has succeeded, from the files it left.
     """
 
     yes: bool
@@ -56,6 +57,7 @@ class CommandOptions(TypedDict, total=False):
     outputs: Sequence[str]
     detach: bool
     retry: bool
+    after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
 
 
 def make_start_request(

@@ -1,6 +1,7 @@
 """Holds the parts of one `econode exec`, for a single command and for `--each`."""
 
 import os
+from typing import TYPE_CHECKING
 
 from econode.exec.checking import SellerChecker
 from econode.exec.display import shorten
@@ -18,6 +19,9 @@ from econode.schemas.jobs import (
     JobShown,
 )
 from econode.text.quantities import format_cost
+
+if TYPE_CHECKING:
+    from econode.exec.chaining import Chain
 
 
 def describe_cost(job: JobShown) -> str:
@@ -42,10 +46,12 @@ class Launch:
         self.note_award = job.note_award
         self.fail_job_on_error = job.fail_on_error
         self.job = shorten(self.link.job)
+        self.chain: Chain | None = None
+        """The jobs that a detached job must wait for."""
         self._projects: dict[bytes, Project] = {}
         environment_packer = EnvironmentPacker(self.options, self.display)
-        self.checker = SellerChecker(job, self._open_project, environment_packer)
-        self.packer = ProjectPacker(job, self._open_project, environment_packer, self.checker)
+        self.checker = SellerChecker(job, self.open_project, environment_packer)
+        self.packer = ProjectPacker(job, self.open_project, environment_packer, self.checker)
         self.orders = OrderMaker(job, self.checker, self.packer)
         self.packer.inform_auction()
 
@@ -53,7 +59,7 @@ class Launch:
         for project in self._projects.values():
             project.close()
 
-    def _open_project(self, root: bytes) -> Project:
+    def open_project(self, root: bytes) -> Project:
         if root not in self._projects:
             self._projects[root] = Project(
                 os.fsdecode(root), self.options.variables, self.consent.token

@@ -1,5 +1,6 @@
 """The command's link to sellers, through its own node. It outlasts outages and restarts."""
 
+import re
 import threading
 import time
 from collections import deque
@@ -28,6 +29,7 @@ from econode.text.peer_names import format_peer_name, name_peer
 _T = TypeVar("_T")
 Sent = tuple[Request, "Future[Ending]"]
 _IN_FLIGHT_MAX = 6
+_PEER_ID = re.compile(r"\b12D3KooW\w{44}\b")
 _RETRY_SECONDS = 0.25
 _NOTICE_SECONDS = 3.0
 _PASSING_STATUSES = (429, 503, 504)
@@ -57,6 +59,7 @@ class Link:
         self._open_caller = open_caller
         self._caller = self._open_caller()
         self._lock = threading.Lock()
+        self._names: dict[str, str] = {}
         self.runs = PackRequests()
 
     def call(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
@@ -67,11 +70,11 @@ class Link:
             answer = finish(self._caller.send(route.method, path, params, content=content))
         return decode_json(answer.content, route.response)
 
-    def call_patiently(self, route: routes.Endpoint[_T], **params: Any) -> _T:
+    def call_patiently(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
         """Like `call`, but wait while the node is off or restarts."""
         while True:
             try:
-                return self.call(route, **params)
+                return self.call(route, body, **params)
             except Problem as problem:
                 if problem.status not in _PASSING_STATUSES:
                     raise
@@ -86,6 +89,15 @@ class Link:
             names = self.call(routes.NAMES)
             name = name_peer(peer, names.chosen, names.heard)
         return Seller(self, peer, name)
+
+    def name_peers_in(self, text: str) -> str:
+        """Replace each PeerId in one of the node's sentences by the name that the user knows."""
+        return _PEER_ID.sub(lambda found: self._find_name(found[0]), text)
+
+    def _find_name(self, peer: str) -> str:
+        if peer not in self._names:
+            self._names[peer] = self.make_seller(peer).name
+        return self._names[peer]
 
     def turn_to(self, job: str) -> None:
         """Let all further requests belong to another job."""
@@ -139,6 +151,7 @@ class Seller:
     peer: str
     name: str
     on_unreachable: Callable[[float], None] = lambda _: None
+    prefix: bytes = b""
 
     def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
         return next(self.ask_all([messages.encode(request)], response_type))
@@ -149,7 +162,7 @@ class Seller:
         """Yield the responses in order, with several requests under way."""
         sent = deque[Sent]()
         for request in requests:
-            sent.append(self.link.send(self.peer, request))
+            sent.append(self.link.send(self.peer, self.prefix + request))
             if len(sent) >= at_once:
                 yield self.receive(sent.popleft(), response_type)
         while sent:
@@ -180,6 +193,10 @@ class Seller:
 
     def make_problem(self, detail: str, remedy: str = "") -> Problem:
         return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
+
+    def to_depot(self) -> "Seller":
+        """The user's own node, as the place to which this seller's files are uploaded for later."""
+        return Seller(self.link, self.peer, "your own node", prefix=messages.DEPOT_PREFIX)
 
     def with_timeout(self, seconds: float) -> "Seller":
         def give_up(unreachable_s: float) -> None:

@@ -32,6 +32,9 @@ class Options:
     forgets: bool = False
     is_detached: bool
     each: str | None = None
+    has_columns: bool = False
+    after: str | None = None
+    """The id of the job that this one follows, or a prefix of it."""
     resumes: bool = False
     shares_inputs: bool = False
     is_confirmed: bool

@@ -70,7 +70,7 @@ class OrderMaker:
             **fields,
         )
 
-    def arrange_absence(self) -> None:
+    def arrange_absence(self, may_be_off: bool = True) -> None:
         """Cover a detached job, say for how long, and print its id."""
         job = shorten(self._link.job)
         note_unfetched(self._packer.shipment.project.history, job)
@@ -81,7 +81,8 @@ class OrderMaker:
                 cover += ", within its budget"
         except Problem as problem:  # the job goes on, so the user needs its id
             cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
-        self._display.print_status(f"this machine may be off now; {cover}")
+        when = "now" if may_be_off else "until then, and once this job has begun"
+        self._display.print_status(f"this machine may be off {when}; {cover}")
         self._display.print_status(f"later: `econode job logs {job}`, `econode job fetch {job}`")
         self._display.summary.running = True
         self._display.announce_detached(self._link.job)

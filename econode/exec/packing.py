@@ -66,6 +66,8 @@ class ProjectPacker:
         self._checker = checker
         self._only_seller: str | None = None
         self.environments: dict[str, Environment] = {}
+        self.inherited_jobs: Collection[str] = ()
+        """The unfetched jobs whose results this one gets all the same."""
 
     def inform_auction(self) -> None:
         """Give the auction the project's last size, and the seller that holds its results.
@@ -85,7 +87,7 @@ class ProjectPacker:
 
     def prepare(self, bids: Sequence[CommandBid], runs_here: bool = False) -> None:
         """Settle with the user what goes to these sellers, scan it, and say what is left out."""
-        recipients = {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}
+        recipients = _name_recipients(bids)
         if len(bids) == 1 and not runs_here:
             self._only_seller = bids[0].peer
         packages = {
@@ -108,7 +110,9 @@ class ProjectPacker:
         is_first = note_sellers(history, recipients)
         if bids:
             answered = self._consent.read_answers(recipients)
-            for line in self._make_notices().list_before_run(answered, is_first):
+            for line in self._make_notices().list_before_run(
+                answered, is_first, self.inherited_jobs
+            ):
                 self._display.print_status(line)
             self._abandon_lost_jobs(history)
         self._consent.note_root(self.shipment.scope.root)
@@ -154,6 +158,10 @@ class ProjectPacker:
         """Add a checked seller that `may_join`, after `prepare`."""
         self.environments[bid.peer] = self._pack_environment(bid)
 
+    def note_recipients(self, bids: Sequence[CommandBid]) -> None:
+        """Record that admitted sellers may get the project, so that `--forget` reaches them."""
+        note_sellers(self.shipment.project.history, _name_recipients(bids))
+
     def _agree_to_packages(self, sellers: Collection[str], packages: set[Extra]) -> None:
         if new := packages - self._consent.read_answers(sellers).keys():
             names = ", ".join(sorted(package.path.decode() for package in new))
@@ -194,8 +202,11 @@ class ProjectPacker:
     def _make_notices(self) -> Notices:
         return Notices(self.shipment, self._consent, self._options.argv)
 
-    def upload_surroundings(self, seller: Seller) -> bytes:
-        """Clear the seller's cache if asked, and send the included files. Returns their recipe."""
+    def upload_surroundings(self, seller: Seller, host: Seller | None = None) -> bytes:
+        """Clear the seller's cache if asked, and send the included files. Returns their recipe.
+
+        With a `host`, that gets the files in the seller's place.
+        """
         shipment = self.shipment
         abilities = self._checker.get_abilities(seller.peer)
         if self._options.has_fresh_cache and abilities.can_forget:
@@ -205,4 +216,8 @@ class ProjectPacker:
         environment = self.environments[seller.peer]
         included = [*shipment.scan.list_included(), *environment.entries.values()]
         source = partial(shipment.open_included_chunks, further_locations=environment.locations)
-        return transfer.upload(seller, included, source, self._display)
+        return transfer.upload(host or seller, included, source, self._display)
+
+
+def _name_recipients(bids: Sequence[CommandBid]) -> dict[str, str]:
+    return {x.peer: f"{x.name} ({x.peer})" if x.name else x.peer for x in bids}

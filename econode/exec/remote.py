@@ -14,7 +14,7 @@ from econode.exec.options import Options
 from econode.folders.delivery import Delivery
 from econode.folders.placing import Report
 from econode.formats.commands import messages
-from econode.formats.commands.manifest import count_bytes, make_key
+from econode.formats.commands.manifest import Entry, count_bytes, make_key
 from econode.formats.commands.messages import (
     Collect,
     Collected,
@@ -33,7 +33,6 @@ _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
 _SHARED_HOLD_MS = 1_000
 """The run time that an array reserves of a budget at first. The job's other arrays need some."""
-OFFSET_PAST_LOG_END = 1 << 62
 CONNECT_TIMEOUT_SECONDS = 30.0
 BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
@@ -65,7 +64,10 @@ def encode_purchase(
 class RemoteCommand:
     """Buys one run, follows its log and fetches its files. Methods raise Problem."""
 
-    def __init__(self, seller: Seller, run: bytes | None = None) -> None:
+    def __init__(self, seller: Seller, run: bytes | None = None, will_fetch: bool = False) -> None:
+        self._will_fetch = will_fetch
+        self.changes: list[Entry] = []
+        """Those of the last `fetch`."""
         self._enclosed: dict[bytes, bytes] = {}
         """The chunks that have come with the outcome."""
         self.run = run or secrets.token_bytes(16)
@@ -73,12 +75,11 @@ class RemoteCommand:
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
-        self.is_waiting = False
-        """Whether the command was waiting at the last poll of `follow`."""
 
     def buy(self, order: Order, cores: int, options: Options) -> None:
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
         terms = RUN_TERMS.pack(self.run, limit_ms, options.is_detached)
+        self._will_fetch = True
         request, self._purchase = self.seller.link.send(self.seller.peer, data, terms)
         self.cancel = partial(self.seller.link.runs.cancel, request)
 
@@ -93,6 +94,11 @@ class RemoteCommand:
             error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
         )
 
+    def await_bill(self) -> None:
+        """Wait a while for the end of the purchase, after which the job's cost is final."""
+        if self._purchase is not None:
+            wait([self._purchase], BILLING_TIMEOUT_SECONDS)
+
     def _on_unreachable(self, unreachable_s: float) -> None:
         if problem := self.find_problem():
             raise problem
@@ -100,7 +106,7 @@ class RemoteCommand:
 
     def poll(self, offset: int | None, phase: str | None = None) -> Progress:
         """Ask for the log, once the seller has the command and its payment."""
-        will_fetch = self._purchase is not None and phase is not None
+        will_fetch = self._will_fetch and phase is not None
         empty_polls = 0
         while True:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
@@ -138,12 +144,10 @@ class RemoteCommand:
             if progress.is_waiting and progress.phase != phase:
                 on_phase(progress.phase)
             phase = progress.phase
-            self.is_waiting = progress.is_waiting
             if progress.outcome is not None:
                 self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
-                if self._purchase is not None:
-                    wait([self._purchase], BILLING_TIMEOUT_SECONDS)
-                return progress.outcome
+                self.await_bill()
+                return progress.read_outcome()
             is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
             if not waits and is_at_log_end:
                 return None
@@ -154,7 +158,7 @@ class RemoteCommand:
         recipe = outcome.changes if outcome else None
         if recipe is None:
             recipe = seller.ask(Collect(self.run), Collected).changes
-        changes = transfer.download_manifest(seller, recipe, self._enclosed)
+        changes = self.changes = transfer.download_manifest(seller, recipe, self._enclosed)
         if outcome is not None:  # first, since repeating a delivery would append its lines again
             self._fetch_leftovers(outcome.leftovers, delivery, display)
         delivery.deliver(

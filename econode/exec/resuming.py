@@ -3,7 +3,7 @@
 import hashlib
 import os
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 
@@ -11,6 +11,7 @@ from econode.exec.options import Options
 from econode.folders.history import History
 
 _DETACHED_KEY = b"detached"
+_FETCHED_KEY = b"fetched"
 
 
 @dataclass(eq=False)
@@ -19,12 +20,11 @@ class Item:
 
     number: int
     text: str
+    columns: Mapping[str, str] = field(default_factory=dict)
     path: bytes = b""
     key: bytes = b""
     """Identifies the input, for `--resume`."""
     is_local_only: bool = False
-    failed_machines: set[str] = field(default_factory=set)
-    moves: int = 0
     has_succeeded: bool = False
     failure: str = "no machine could run it"
     """The text for the user, if the input ends without having succeeded."""
@@ -68,11 +68,16 @@ class ResumeLog:
         """The id of a detached job whose successes are not noted yet, or an empty string."""
         return (self._history.get(self._topic, _DETACHED_KEY) or b"").decode()
 
+    def find_fetched(self) -> str:
+        """The id of the last detached job whose successes are noted, or an empty string."""
+        return (self._history.get(self._topic, _FETCHED_KEY) or b"").decode()
+
     def note_detached(self, job: str) -> None:
         self._history.put(self._topic, {_DETACHED_KEY: job.encode()})
 
     def note_fetched(self, job: str) -> None:
         if self.find_detached() == job:
+            self._history.put(self._topic, {_FETCHED_KEY: job.encode()})
             self._history.forget(self._topic, [_DETACHED_KEY])
 
     def fingerprint(self, text: str | bytes) -> bytes:

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, shorten
 from econode.exec.forwarding import Forwarder
@@ -15,7 +16,6 @@ from econode.exec.paths import PathNames
 from econode.exec.remote import (
     BILLING_TIMEOUT_SECONDS,
     CONNECT_TIMEOUT_SECONDS,
-    OFFSET_PAST_LOG_END,
     CommandForgotten,
     RemoteCommand,
 )
@@ -33,11 +33,15 @@ from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.folders.scope import is_within
 from econode.formats.commands.manifest import list_parents
+from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Outcome
 from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.streams import Open
 from econode.machine.cache_folder import find_cache
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
+
+if TYPE_CHECKING:
+    from econode.exec.sweep_notes import NotedInput
 
 
 @contextmanager
@@ -61,10 +65,32 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
         detail += "only a single or a detached `exec` has"
         raise Problem("not-found", detail, remedy="see `econode job list`")
     link.job = job.id
-    seller = link.make_seller(job.command.seller)
-    run = bytes.fromhex(job.command.run)
-    RemoteCommand(seller.with_timeout(CONNECT_TIMEOUT_SECONDS), run).poll(OFFSET_PAST_LOG_END)
-    return RemoteCommand(seller, run)
+    while True:
+        assert job.command is not None
+        seller = link.make_seller(job.command.seller)
+        run = bytes.fromhex(job.command.run)
+        try:
+            command = RemoteCommand(seller.with_timeout(CONNECT_TIMEOUT_SECONDS), run)
+            outcome = command.poll(OFFSET_PAST_LOG_END).outcome
+            is_there = outcome is None or not outcome.is_withdrawal
+        except CommandForgotten:
+            if not job.moving:  # else the new seller has yet to get the order
+                raise
+            is_there = False
+        if is_there or job.state != "running":
+            return RemoteCommand(seller, run)
+        link.display.print_status_once("it is moving to another partner")
+        job = await_end(link, job, timeout_s=0.1)
+
+
+def _follow(link: Link, job: JobShown, waits: bool) -> Outcome | None:
+    """Show a command's output. It may move to another seller before it has any."""
+    display = link.display
+    while True:
+        outcome = _find_command(link, job).follow(display.write, display.print_status, waits=waits)
+        if outcome is None or not outcome.is_withdrawal or job.state != "running":
+            return outcome
+        job = link.call_patiently(SHOW, prefix=job.id)
 
 
 def _find_running(link: Link, job: JobShown) -> RemoteCommand:
@@ -96,7 +122,14 @@ def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
     return OWN_FAILURE_EXIT_CODE if exit_code is None else exit_code
 
 
-def show_log(link: Link, prefix: str, waits: bool, ports: Sequence[PortPair]) -> int:
+def show_log(
+    link: Link,
+    prefix: str,
+    waits: bool,
+    ports: Sequence[PortPair],
+    inputs: Sequence[str] = (),
+    only_failed: bool = False,
+) -> int:
     display = link.display
     with ExitStack() as cleanup:
         job = link.call(SHOW, prefix=prefix)
@@ -106,11 +139,14 @@ def show_log(link: Link, prefix: str, waits: bool, ports: Sequence[PortPair]) ->
                 command = _find_running(link, job)
                 Forwarder(ports, cleanup).start(command.seller, command.run)
             if _is_sweep(job):
-                from econode.exec.sweep_results import show_logs
+                from econode.exec.sweep_logs import Choice, SweepLogs
 
-                return show_logs(link, job, waits)
-            command = _find_command(link, job)
-            outcome = command.follow(display.write, display.print_status, waits=waits)
+                logs = SweepLogs(link, _read_inputs(link, job), Choice(inputs, only_failed))
+                return logs.show(job, waits)
+            if job.command and (inputs or only_failed):
+                detail = f"job {shorten(job.id)} is a single command, and has no inputs to choose"
+                raise Problem("invalid-request", detail, remedy="leave out --input and --failed")
+            outcome = _follow(link, job, waits)
         finally:
             display.reset_terminal()
     if outcome is None:
@@ -121,12 +157,21 @@ def show_log(link: Link, prefix: str, waits: bool, ports: Sequence[PortPair]) ->
     return outcome.exit_code if waits else 0
 
 
+def _read_inputs(link: Link, job: JobShown) -> "list[NotedInput]":
+    from econode.exec.sweep_notes import load_notes
+
+    if (project := _find_project(link, job)) is None:
+        return []
+    with closing(project):
+        return load_notes(project.history, shorten(job.id)).inputs
+
+
 def attach(link: Link, prefix: str) -> int:
     """Show a command's whole output, and deliver its files at its end. Returns its exit code."""
     job = link.call(SHOW, prefix=prefix)
-    command = _find_command(link, job)
+    _find_command(link, job)
     link.display.announce_attended(job.id)
-    outcome = command.follow(link.display.write, link.display.print_status)
+    outcome = _follow(link, job, waits=True)
     assert outcome is not None
     has_lost_files = fetch(link, job.id, accepts=False, paths=())
     if has_lost_files or outcome.exit_code is None:
@@ -157,6 +202,9 @@ def fetch_all(link: Link) -> int:
         display.print_status("no job has unfetched results")
     exit_code = 0
     for job in reversed(jobs):
+        job = link.call(SHOW, prefix=job.id)
+        if job.run_state == "released" and not job.unfetched:  # a follower's fetch has brought it
+            continue
         display.print_status(f"job {shorten(job.id)}: {job.name}")
         link.turn_to(job.id)
         try:
@@ -188,7 +236,33 @@ def _is_sweep(job: JobShown) -> bool:
 def _fetch_into(
     project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
 ) -> int:
-    from econode.exec.sweep_results import SweepFetch  # `exec` never needs it
+    """Fetch a job, after the jobs whose files it has started from."""
+    from econode.exec.chaining import continue_followers  # `exec` never needs it
+    from econode.folders.inheriting import list_predecessors
+
+    earlier = [
+        link.call(SHOW, prefix=each)
+        for each in list_predecessors(project.history, shorten(job.id))
+        if not load_baseline(project.history, each).is_delivered
+    ]
+    for each in (*earlier, job):
+        is_last = each is job
+        if earlier:
+            link.display.print_status(f"job {shorten(each.id)}: {each.name}")
+            link.turn_to(each.id)
+            link.display.summary.failed_inputs.clear()
+        exit_code = _fetch_one(project, link, each, accepts and is_last, paths if is_last else ())
+        with explain_delivery_errors(shorten(each.id)):
+            continue_followers(link, project, shorten(each.id))
+        if exit_code:
+            break
+    return exit_code
+
+
+def _fetch_one(
+    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+) -> int:
+    from econode.exec.sweep_results import SweepFetch
 
     link.job = job.id
     link.connect()  # the node refuses a token's link to another's job
@@ -325,6 +399,8 @@ def _find_project(link: Link, job: JobShown) -> Project | None:
 
 
 def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
+    from econode.folders.inheriting import load_start, note_left
+
     short_id = shorten(job.id)
     try:
         command = _find_command(link, job)
@@ -333,7 +409,7 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
         raise
     outcome = command.poll(OFFSET_PAST_LOG_END).outcome
     seller = command.seller
-    run = Run(short_id, seller.peer, seller.is_trusted(), load_baseline(project.history, short_id))
+    run = Run(short_id, seller.peer, seller.is_trusted(), load_start(project, short_id)[0])
     report = command.fetch(outcome, Delivery(project, run), link.display)
     job = link.call(SHOW, prefix=job.id)
     if outcome is not None and outcome.exit_code is None:  # the node adds why it was stopped
@@ -344,6 +420,8 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     summary.exit_code = outcome.exit_code if outcome else None
     if outcome is None:
         return report, f"still running, {cost} so far"
+    if outcome.exit_code == 0:
+        note_left(project.history, short_id, command.changes)
     note_delivered(project.history, short_id)
     if outcome.exit_code is not None:
         return report, f"exit code {outcome.exit_code}, {cost}"

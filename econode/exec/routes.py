@@ -3,9 +3,11 @@
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from econode.schemas.commands import CommandBids, JobCover, SweepShown
+from econode.schemas.commands import CommandBids, JobCover
 from econode.schemas.jobs import JobPage, JobShown
 from econode.schemas.peers import Names, Trusted
+from econode.schemas.starts import StartShown
+from econode.schemas.sweeps import SweepDuties, SweepShown
 
 _T = TypeVar("_T")
 
@@ -26,6 +28,8 @@ COVER = Endpoint("POST", "/v1/jobs/{prefix}/cover", JobCover)
 SWEEP = Endpoint("GET", "/v1/jobs/{prefix}/sweep", SweepShown)
 BEGIN_SWEEP = Endpoint("PUT", "/v1/jobs/{prefix}/sweep", SweepShown)
 SWEEP_RECEIPT = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/receipt", SweepShown)
+SWEEP_TURN = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/turn", SweepDuties)
+PLAN_START = Endpoint("PUT", "/v1/jobs/{prefix}/start", StartShown)
 BIDS = Endpoint("GET", "/v1/commands/bids", CommandBids)
 NAMES = Endpoint("GET", "/v1/names", Names)
 TRUSTED = Endpoint("GET", "/v1/trusted", Trusted)

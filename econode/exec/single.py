@@ -59,6 +59,10 @@ def run_single(launch: Launch) -> int:
     with ExitStack() as cleanup:
         with launch.fail_job_on_error():
             ports = Forwarder(launch.options.ports, cleanup)
+            if launch.options.after is not None:
+                from econode.exec.following import resolve_after  # slow to import
+
+                resolve_after(launch)
             command, order = _award(launch)
         if launch.options.is_detached:
             return _detach(launch, command, order)
@@ -81,11 +85,10 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     launch.packer.prepare([bid])
     launch.probes.remember(launch.packer.shipment.project.history, bid.peer)
     seller = launch.checker.make_seller(bid)
-    borrows = (
-        launch.options.cores is None and launch.checker.get_abilities(bid.peer).lends_idle_cores
-    )
+    borrows = _borrows(launch, bid.peer)
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
+    where = f"will run at {seller.name}" if launch.chain else where
     terms = _describe_terms(bid.rate, cores, borrows)
     parts = [f"job {launch.job} {where} {terms}", launch.auction.explain_win(bid)]
     is_intended = launch.options.on is not None or launch.checker.terms[bid.peer].gpus
@@ -93,13 +96,21 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
         parts.append(f"this machine has {own_cores} cores, and may be quicker than {seller.name}")
     launch.display.print_status("; ".join([*parts, *launch.checker.describe_limits(seller)]))
     launch.note_award(bid)
-    order = replace(_make_order(launch, seller, *_upload(launch, seller)), borrows=borrows)
+    manifest, included = _upload(launch, seller)
+    has_input = not launch.options.has_terminal and _has_input(launch)
+    order = _make_order(launch, seller, manifest, included, has_input)
+    if launch.chain:
+        launch.chain.prepare(launch.packer.shipment)
     launch.packer.shipment.baseline.save(launch.packer.shipment.project.history, launch.job)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
     if not launch.options.is_detached:
         launch.display.announce_attended(launch.link.job)
     return command, order
+
+
+def _borrows(launch: Launch, peer: str) -> bool:
+    return launch.options.cores is None and launch.checker.get_abilities(peer).lends_idle_cores
 
 
 def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -> CommandBid | None:
@@ -168,7 +179,9 @@ def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
     return attempt()
 
 
-def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes) -> Order:
+def _make_order(
+    launch: Launch, seller: Seller, manifest: bytes, included: bytes, has_input: bool
+) -> Order:
     options = launch.options
     terminals = [] if options.is_detached else launch.display.terminals
     variables = {"PYTHONUNBUFFERED": "1"} if options.is_detached else {}
@@ -187,7 +200,9 @@ def _make_order(launch: Launch, seller: Seller, manifest: bytes, included: bytes
         variables,
         manifests=(manifest,),
         included=included,
-        has_input=not options.has_terminal and _has_input(launch),
+        borrows=_borrows(launch, seller.peer),
+        follows=launch.chain is not None,
+        has_input=has_input,
         has_terminal=options.has_terminal,
         has_forwarded_ports=bool(options.ports),
         terminals=tuple(terminals),
@@ -239,18 +254,19 @@ def _read_input(is_over: threading.Event) -> bytes:
     return data
 
 
-def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.Event) -> None:
+def _forward_input(command: RemoteCommand, is_spooled: bool, is_over: threading.Event) -> int:
+    """Returns the number of bytes sent."""
     offset = 0
     while True:
         data = _read_input(is_over)
         if is_over.is_set():
-            return
+            return offset
         request = Input(command.run, offset, data, not data, is_spooled)
         while not command.seller.ask(request, Done).is_taken:
             if problem := command.find_problem():
                 raise problem
         if not data:
-            return
+            return offset
         offset += len(data)
 
 
@@ -266,18 +282,32 @@ def _report_failure(launch: Launch, reason: str) -> None:
 
 def _detach(launch: Launch, command: RemoteCommand, order: Order) -> int:
     try:
-        outcome = command.poll(None).outcome
-        if order.has_input:
-            _forward_input(command, is_spooled=True, is_over=threading.Event())
+        progress = command.poll(None)
+        if order.has_input and not _forward_input(command, True, is_over=threading.Event()):
+            order = replace(order, has_input=False)  # an empty pipe ties the job to no seller
+        may_be_off = launch.chain is None or launch.chain.announce()
     except (Problem, KeyboardInterrupt) as error:
         if isinstance(error, Problem):
             _report_failure(launch, error.detail)
         command.cancel()
         raise
-    if outcome is not None and outcome.failure:
-        raise command.seller.make_problem(outcome.failure)
-    launch.orders.arrange_absence()
+    if progress.outcome is not None and progress.outcome.failure:
+        raise command.seller.make_problem(progress.outcome.failure)
+    if progress.is_queued and launch.chain is None:
+        _let_it_move(launch, command, order)
+    launch.orders.arrange_absence(may_be_off)
     return 0
+
+
+def _let_it_move(launch: Launch, command: RemoteCommand, order: Order) -> None:
+    from econode.exec.spares import leave_spares
+
+    try:
+        leave_spares(
+            launch, command.seller.peer, order, partial(_make_order, launch, has_input=False)
+        )
+    except (Problem, OSError) as error:  # the job is queued all the same, so the user needs its id
+        launch.display.print_status(f"it stays in that queue: {error}")
 
 
 class _InputForwarder:

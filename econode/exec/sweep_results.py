@@ -1,10 +1,9 @@
-"""Gets the logs and the files of a detached `--each` from its sellers.
+"""Delivers the files of a detached `--each`.
 
 Only inputs that have ended are delivered, and each once, since their lines may be merged.
 """
 
 import os
-import time
 from collections.abc import Collection, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
@@ -17,30 +16,28 @@ from econode.exec.launch import describe_cost
 from econode.exec.link import Link, Seller
 from econode.exec.remote import (
     CONNECT_TIMEOUT_SECONDS,
-    OFFSET_PAST_LOG_END,
     RemoteCommand,
 )
 from econode.exec.resuming import ResumeLog
 from econode.exec.routes import SHOW
 from econode.exec.sweep_notes import TRANSFERS_AT_ONCE, explain_failure, load_notes
-from econode.exec.waiting import await_end
-from econode.folders.baseline import load_baseline, note_delivered
+from econode.folders.baseline import note_delivered
 from econode.folders.delivery import Delivery
+from econode.folders.inheriting import load_start, note_left
 from econode.folders.judging import Run
 from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.formats.commands import messages
-from econode.formats.commands.messages import Done, Outcome, Poll, Progress
+from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Done, Outcome, Poll, Progress
 from econode.problem import Problem
-from econode.schemas.commands import SweepPart, SweepReceipt
 from econode.schemas.jobs import JobShown
+from econode.schemas.sweeps import SweepPart, SweepReceipt
 
 _POLLS_AT_ONCE = 128
-_POLLS_PER_SECOND = 200
 _LOST = Outcome(failure="the partner no longer has it")
 
 
-def _poll(
+def poll_part(
     seller: Seller, part: SweepPart, skipped: Collection[int], offset: int
 ) -> Iterator[tuple[int, RemoteCommand, Progress]]:
     """Yield each input's index, run and progress, without a round trip for each."""
@@ -52,40 +49,8 @@ def _poll(
         yield index, command, command.poll(offset) if progress.is_withheld else progress
 
 
-def show_logs(link: Link, job: JobShown, waits: bool) -> int:
-    """Print each input's output whole; unless it `waits`, also that so far of running inputs."""
-    printed = set[bytes]()  # by run, since an input that moves gets a new one
-    while True:
-        is_last = not waits or job.state != "running"
-        is_whole = True
-        for part in link.call_patiently(routes.SWEEP, prefix=job.id).parts:
-            try:
-                _print_logs(link, part, printed, is_last)
-            except Problem as problem:  # the other sellers may answer
-                link.display.print_status_once(problem.detail)
-                is_whole = False
-        if is_last:
-            link.display.print_status(f"{job.done} of {job.total} done, {job.failed} failed")
-            return 1 if not is_whole or (waits and job.state != "done") else 0
-        time.sleep(((job.total or 0) - job.done - job.failed) / _POLLS_PER_SECOND)
-        job = await_end(link, job, or_progress=True)
-
-
-def _print_logs(link: Link, part: SweepPart, printed: set[bytes], is_last: bool) -> None:
-    seller = link.make_seller(part.seller).with_timeout(CONNECT_TIMEOUT_SECONDS)
-    skipped = {x for x, run in zip(part.inputs, part.runs, strict=True) if run in printed}
-    if not is_last:
-        polls = _poll(seller, part, set(skipped), OFFSET_PAST_LOG_END)
-        skipped.update(index for index, _, progress in polls if progress.outcome is None)
-    for _, command, progress in _poll(seller, part, skipped, 0):
-        if not progress.is_known:
-            link.display.print_status_once(f"{seller.name} no longer has the logs of some inputs")
-        elif progress.outcome is not None:
-            for stream, data in messages.split_log(progress.log):
-                link.display.write(stream, data)
-        elif progress.log:
-            command.follow(link.display.write, lambda _: None, waits=False)
-        printed.add(command.run)
+def _has_exit_code(progress: Progress) -> bool:
+    return progress.outcome is not None and progress.outcome.exit_code is not None
 
 
 class SweepFetch:
@@ -101,7 +66,7 @@ class SweepFetch:
         self._topic = f"job {self._id} results"
         self._failures: dict[int, str] = {}
         """Why each fetched input has failed; empty for a success."""
-        baseline = load_baseline(self._history, self._id)
+        baseline, self._inherited = load_start(project, self._id)
         self._baseline = replace(baseline, held_sets=self._notes.held_sets)
         self._resume_log = ResumeLog(self._notes.working_folder, self._notes.resume_topic)
         self.report = Report()
@@ -130,6 +95,8 @@ class SweepFetch:
             text = os.fsdecode(self._notes.inputs[index].text)
             self._link.display.report_failed_input(text, self._failures[index])
         job = self._link.call(SHOW, prefix=self._job.id)
+        for note in job.notes:
+            self._link.display.print_status_once(self._link.name_peers_in(note))
         line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
         if left:
             return f"{line}, {left} still to come, {describe_cost(job)} so far"
@@ -151,10 +118,15 @@ class SweepFetch:
 
     def _fetch_part(self, part: SweepPart) -> None:
         seller = self._link.make_seller(part.seller).with_timeout(CONNECT_TIMEOUT_SECONDS)
-        polls = list(_poll(seller, part, self._failures, OFFSET_PAST_LOG_END))
+        polls = list(poll_part(seller, part, self._failures, OFFSET_PAST_LOG_END))
         # A run may have ended only because the node has just moved its input.
-        parts = self._link.call(routes.SWEEP, prefix=self._job.id).parts
-        current = {run for each in parts for run in each.runs}
+        shown = self._link.call(routes.SWEEP, prefix=self._job.id, first=0)
+        current = {run for each in shown.parts for run in each.runs}
+        # If a machine has failed an input, the node may yet give that to another.
+        undecided = {x.index for x in shown.inputs if x.state in ("waiting", "running")}
+        if self._job.state == "running":
+            undecided |= {x.index for x in shown.inputs if x.state == "unknown"}
+        polls = [x for x in polls if x[0] not in undecided or _has_exit_code(x[2])]
         deliver = partial(self._deliver, seller.is_trusted())
         pool = ThreadPoolExecutor(TRANSFERS_AT_ONCE)
         try:
@@ -182,7 +154,7 @@ class SweepFetch:
         noted = self._notes.inputs[index]
         baseline = self._baseline
         if self._notes.common is not None:
-            baseline = baseline.narrow([*self._notes.common, *noted.own])
+            baseline = baseline.narrow([*self._notes.common, *noted.own, *self._inherited])
         is_unchanged = self._resume_log.fingerprint(noted.text) == noted.fingerprint
         run = Run(self._id, seller.peer, is_trusted, baseline, str(noted.number))
         delivery = Delivery(self._project, run)
@@ -195,6 +167,8 @@ class SweepFetch:
             self.problems.append(problem)
             return
         failure = explain_failure(outcome.exit_code, report)
+        if not outcome.exit_code:
+            note_left(self._history, self._id, command.changes)
         self._note(index, failure and f"{failure}, at {seller.name}")
         if is_unchanged and not failure:
             self._resume_log.note_success(noted.key, noted.text)

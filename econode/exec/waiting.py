@@ -28,8 +28,16 @@ def await_end(
             break
         time.sleep(_POLL_SECONDS)
         job = link.call_patiently(SHOW, prefix=job.id)
+        _print_news(link, job)
         stopped_polls = stopped_polls + 1 if job.state == "stopped" else 0
     return job
+
+
+def _print_news(link: Link, job: JobShown) -> None:
+    """Say why a job will not end by itself, and which machines its inputs have left."""
+    lines = [note for note in job.notes if job.detached and job.command is None]
+    for line in (*lines, *[job.waits] * (job.chain == "paused")):
+        link.display.print_status_once(f"job {shorten(job.id)}: {link.name_peers_in(line)}")
 
 
 def wait(link: Link, prefixes: Sequence[str]) -> int:
@@ -42,7 +50,7 @@ def wait(link: Link, prefixes: Sequence[str]) -> int:
         job = await_end(link, begun)
         line = f"job {shorten(job.id)}: {job.state}"
         if job.reason:
-            line += f" ({job.reason})"
+            line += f" ({link.name_peers_in(job.reason)})"
         if job.unfetched:
             line += f"; next: econode job fetch {shorten(job.id)}"
         display.print_status(line)

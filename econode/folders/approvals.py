@@ -20,10 +20,15 @@ def find_place(path: bytes, working_folder: bytes) -> bytes:
     return os.path.join(common, name)
 
 
-def _generalise(place: bytes) -> bytes:
+def make_key(path: bytes, working_folder: bytes) -> bytes:
     """One key for places that differ only in their numbers, such as step-100.pt and step-200.pt."""
-    folder, name = os.path.split(place)
+    folder, name = os.path.split(find_place(path, working_folder))
     return os.path.join(folder, re.sub(rb"\d+", b"0", name))
+
+
+def list_approvals(history: History, seller: str) -> dict[bytes, bytes]:
+    """The stored level of each approved place, by its key."""
+    return history.read(history.own(f"approved {seller}"))
 
 
 class Approvals:
@@ -33,7 +38,7 @@ class Approvals:
         self._history = history
         self._topic = history.own(f"approved {seller}")
         self._working_folder = working_folder
-        self._levels = history.read(self._topic)
+        self._levels = list_approvals(history, seller)
 
     def get(self, path: bytes) -> Approval:
         if not self._levels:
@@ -50,4 +55,4 @@ class Approvals:
         self._history.put(self._topic, self._levels)
 
     def _make_key(self, path: bytes) -> bytes:
-        return _generalise(find_place(path, self._working_folder))
+        return make_key(path, self._working_folder)

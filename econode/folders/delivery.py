@@ -310,7 +310,9 @@ class Delivery:
     def _is_rival(self, held: Held) -> bool:
         """Whether another run has made this held result while this one ran."""
         is_recent = held.held_ns > self._baseline.terms.sent_ns
-        return held.counts and is_recent and held.run != self._run.name
+        return (
+            held.counts and is_recent and not (held.run == self._run.name or self._is_start(held))
+        )
 
     def _retire(self, older: list[Held], incoming: dict[bytes, Incoming]) -> None:
         """Withdraw the held results that the run's changes supersede."""

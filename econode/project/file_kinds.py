@@ -9,10 +9,11 @@ import json
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from enum import IntEnum, auto
 from functools import cache, cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
 
@@ -121,6 +122,15 @@ _TOOL_FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "HEAD", "node.key")
 _PROJECT_MARKERS = (".git", "pyproject.toml", "package.json", "Cargo.toml")
 
 
+class FolderFacts(NamedTuple):
+    """What a `Classifier` reads from a project. Only folders with something to say are listed."""
+
+    least_kinds: dict[str, int]
+    tops: set[str]
+    with_users_settings: set[str]
+    import_paths: set[str]
+
+
 class Classifier:
     """Classifies paths within a project's `folder`. It caches, so use one for one delivery.
 
@@ -153,6 +163,17 @@ class Classifier:
         if content is None or kind is FileKind.CODE:
             return kind
         return max(kind, _classify_content(last, content), self._classify_suffix(parent, last))
+
+    def record_facts(self, folders: Iterable[str]) -> FolderFacts:
+        """The facts about these folders, with which a `RecordedClassifier` needs no project."""
+        names = [name for name in folders if name.isprintable()]
+        kinds = {name: self._classify_parent(name) for name in names}
+        return FolderFacts(
+            {name: int(kind) for name, kind in kinds.items() if kind is not FileKind.DATA},
+            set(filter(self._is_top, names)),
+            set(filter(self._has_users_settings, self._result_folders)),
+            set(filter(str.isprintable, self._import_paths)),
+        )
 
     def _classify_suffix(self, parent: str, name: str) -> FileKind:
         name = os.fsdecode(remove_journal_suffix(os.fsencode(name)))
@@ -204,6 +225,23 @@ class Classifier:
     @cached_property
     def _import_paths(self) -> set[str]:
         return {os.path.relpath(os.path.realpath(path), self._folder) for path in sys.path}
+
+
+class RecordedClassifier(Classifier):
+    """Classifies by recorded facts, and reads no project."""
+
+    def __init__(self, facts: FolderFacts, working_folder: str) -> None:
+        super().__init__(os.devnull, working_folder, facts.with_users_settings.__contains__)
+        self._facts = facts
+        self._import_paths = facts.import_paths
+
+    def _has_project_marker(self, name: str) -> bool:
+        return name in self._facts.tops or super()._has_project_marker(name)
+
+    def _classify_folder(self, name: str) -> FileKind:
+        above = map(str, (Path(name), *Path(name).parents))
+        recorded = (FileKind(self._facts.least_kinds.get(x, FileKind.DATA)) for x in above)
+        return max(super()._classify_folder(name), *recorded)
 
 
 def has_source_suffix(name: str) -> bool:

@@ -1,14 +1,9 @@
 """Requests and responses about commands."""
 
-from typing import Annotated
-
-import msgspec
-
 from econode.schemas.base import Answer
 from econode.schemas.jobs import RunStateName
 
 ON_CHARS_MAX = 320
-SWEEP_INPUTS_MAX = 10_000
 
 
 class CommandBid(Answer, frozen=True):
@@ -131,58 +126,3 @@ class JobCover(Answer, frozen=True):
     node, at their highest rate. `lasts_ms` is null if they are covered to their end."""
 
     lasts_ms: int | None
-
-
-class SweepInput(Answer, frozen=True, forbid_unknown_fields=True):
-    """The command for one input, and its first seller. It `may_move` if all have its files."""
-
-    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
-    variables: tuple[tuple[bytes, bytes], ...]
-    manifest: bytes
-    seller: str
-    may_move: bool
-
-
-class SweepArray(Answer, frozen=True, forbid_unknown_fields=True):
-    """An array that the job has bought, with the `manifests` that were sent to its seller."""
-
-    seller: str
-    sale: Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
-    manifests: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=8)]
-
-
-class SweepPlan(Answer, frozen=True, forbid_unknown_fields=True):
-    """A detached `exec --each` in the project `folder`. Each input reserves `cores`."""
-
-    folder: Annotated[bytes, msgspec.Meta(max_length=4_096)]
-    cores: Annotated[int, msgspec.Meta(ge=1, le=1 << 20)]
-    arrays: Annotated[tuple[SweepArray, ...], msgspec.Meta(min_length=1, max_length=256)]
-    inputs: Annotated[
-        tuple[SweepInput, ...], msgspec.Meta(min_length=1, max_length=SWEEP_INPUTS_MAX)
-    ]
-
-
-class SweepPart(Answer, frozen=True):
-    """The indexes of the inputs that one seller has, and the ids of their runs."""
-
-    seller: str
-    inputs: tuple[int, ...]
-    runs: tuple[bytes, ...]
-
-
-class SweepShown(Answer, frozen=True):
-    """Where a sweep's inputs are. One that is neither in a part nor `moving` was refused.
-
-    `reason` says why a seller last refused inputs, or stopped.
-    """
-
-    folder: bytes
-    parts: tuple[SweepPart, ...]
-    moving: tuple[int, ...]
-    reason: str
-
-
-class SweepReceipt(Answer, frozen=True, forbid_unknown_fields=True):
-    """All of a sweep's results are at home, and `done` inputs have succeeded."""
-
-    done: Annotated[int, msgspec.Meta(ge=0, le=SWEEP_INPUTS_MAX)]

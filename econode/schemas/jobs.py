@@ -12,6 +12,7 @@ REASON_CHARS_MAX = 500
 NOTES_MAX = 16
 Kind = Literal["map", "submit", "graph", "executor", "exec"]
 State = Literal["running", "stopped", "done", "failed", "cancelled"]
+ChainState = Literal["waiting", "paused"]
 RunStateName = Literal["receiving", "queued", "preparing", "running", "frozen", "ended", "released"]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=(1 << 63) - 1)]
 _Reason = Annotated[str, msgspec.Meta(max_length=REASON_CHARS_MAX)]
@@ -93,6 +94,10 @@ class JobShown(Answer, frozen=True):
 
     `token_id` names the access token that began the job, and is null for the owner. A `foreign` job
     was begun by somebody other than the one who asks.
+
+    `after` is the id of the job that this one follows. Until it has that job's files, `chain` is
+    `waiting`, or `paused` if the user must act; `waits` then says how. A single detached command is
+    `moving` while it is between two sellers.
     """
 
     id: str
@@ -121,6 +126,9 @@ class JobShown(Answer, frozen=True):
     queued_ms: int = 0
     token_id: int | None = None
     foreign: bool = False
+    after: str | None = None
+    chain: ChainState | None = None
+    moving: bool = False
 
     @property
     def cost(self) -> float:

@@ -82,6 +82,10 @@ class Container:
         return 0 if self._has_ended else self._usage.memory_bytes
 
     @property
+    def peak_memory_bytes(self) -> int:
+        return self._usage.peak_memory_bytes
+
+    @property
     def cpu_s(self) -> float:
         return self._usage.cpu_s
 

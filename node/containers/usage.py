@@ -32,7 +32,7 @@ class Usage:
     def __init__(self, spec: Spec, processes: Processes) -> None:
         self._spec = spec
         self._processes = processes
-        self.memory_bytes = 0
+        self.memory_bytes = self.peak_memory_bytes = 0
         self.cpu_s = 0.0
         self.runnable = 0
         """The number of processes that ran or waited for a core at the last poll."""
@@ -88,6 +88,7 @@ class Usage:
         if total_bytes() > self._spec.memory_bytes or time.monotonic() >= self._survey_at_s:
             self._survey(private_bytes, crowding)
         self.memory_bytes = total_bytes()
+        self.peak_memory_bytes = max(self.peak_memory_bytes, self.memory_bytes)
         self._polls_over_limit = (
             self._polls_over_limit + 1 if self.memory_bytes > self._spec.memory_bytes else 0
         )

@@ -42,7 +42,7 @@ function jobCost({ paid, machines }) {
 }
 
 function jobState(job) {
-  if (job.state === "running") return state(job.run_state ?? job.state);
+  if (job.state === "running") return state(job.chain ?? job.run_state ?? job.state);
   return [state(job.state), job.unfetched ? [" ", state("unfetched")] : null];
 }
 
@@ -56,7 +56,8 @@ function nameMachines({ command, machines }) {
   return sellers.length ? sellers.map((seller, index) => [index ? ", " : "", account(seller) ?? OWN]) : null;
 }
 
-function why({ command, failed, reason, state: now }) {
+function why({ command, failed, reason, state: now, waits }) {
+  if (waits && !command) return h("span", { class: "warn why" }, told(waits));
   if ((!failed && now !== "failed") || (command && now === "cancelled")) return null;
   return h("span", { class: "bad why" }, failed && !command ? `${credits(failed)} failed${reason ? ": " : ""}` : null, told(reason));
 }

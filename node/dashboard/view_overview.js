@@ -48,7 +48,7 @@ function concerns(store, own, jobs, polls) {
     .slice(0, JOBS_SHOWN);
   const isLeft = (job) => job.state === "stopped" && job.kind === "executor" && job === jobs.find((each) => each.name === job.name);
   const items = [...alerts,
-    ...recent((job) => job.waits && !["queued", "preparing"].includes(job.run_state)).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
+    ...recent((job) => job.waits && (job.chain === "paused" || job.done + job.failed > 0 || !["queued", "preparing"].includes(job.run_state))).map((job) => item("warn", "A job does not get on:", [foreign(job.name), ", ", told(job.waits)],
       `job/${job.id}`, "see the job")),
     ...recent(isLeft).map((job) => item("warn", "A job has stopped:", [foreign(job.name),
       `, whose program ended with ${credits(job.done)} of ${credits(job.total)} results.`], `job/${job.id}`, "see the job")),

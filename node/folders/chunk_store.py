@@ -3,12 +3,14 @@
 import sqlite3
 import threading
 import time
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
+from itertools import compress
 from pathlib import Path
 
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, make_key, split_keys
+from econode.formats.commands.messages import Lacking
 from econode.machine.databases import Format, NewerFormat, open_database
 from identity.errors import InvalidBytes
 
@@ -106,6 +108,23 @@ class ChunkStore:
     def note_use(self, recipe: bytes) -> None:
         with self._transaction() as db:
             db.execute("REPLACE INTO manifests VALUES (?, ?)", (recipe, time.time()))
+
+    def forget_use(self, recipes: Iterable[bytes]) -> None:
+        """Let the next eviction delete these manifests, however recently they were used."""
+        with self._transaction() as db:
+            db.executemany("DELETE FROM manifests WHERE recipe = ?", ((x,) for x in recipes))
+
+    def list_lacking(
+        self, recipe: bytes, read_manifest: Callable[[bytes], list[Entry]] | None = None
+    ) -> tuple[Lacking, int]:
+        """The missing chunks, and their size: the manifest's until it is whole, then the files'."""
+        keys = list(dict.fromkeys(split_keys(recipe)))
+        flags = self.flag_lacking(keys)
+        if has_manifest := not any(flags):
+            keys = manifest.list_keys((read_manifest or self.read_manifest)(recipe))
+            flags = self.flag_lacking(keys)
+            self.note_use(recipe)
+        return Lacking(has_manifest, flags), manifest.count_bytes(b"".join(compress(keys, flags)))
 
     @contextmanager
     def suspend_eviction(self) -> Iterator[None]:

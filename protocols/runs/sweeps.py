@@ -1,27 +1,51 @@
-"""The buyer's record of a detached sweep, and the rules by which its inputs move between sellers.
+"""The buyer's record of a sweep: where each input is, and how it has ended. `placing` has the rule.
 
-A sweep has one array at each seller. Inputs are known by their index.
+Inputs are known by their index. Each place has an `Array`: a seller's sale, or a machine on which
+the attending command runs inputs itself.
+
+    unplaced -> unsent -> at the place -> ended
+        ^---------'---------'   it was refused or withdrawn, or its machine has failed
 
 Invariants:
-- An input is in at most one array. It leaves only when that seller is known never to start it.
+- An input is unplaced, or in exactly one array. Each move gives its run a new id.
+- An input that may have begun leaves its array only if the sweep `may_repeat`.
 - A batch of `unsent` never changes, so a seller has all of it or none.
+
+New fields need defaults: release 0.5.0 has stored these records without them.
 """
 
 import hashlib
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 
 import msgspec
 
-from econode.formats.commands.queue_messages import MEMBERS_AT_ONCE, WAITING_MAX, Tally
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import Tally
 
-MOVES_MAX = 4
-"""The most moves of one input. Sellers with free cores may all lack the memory for it."""
+HOME = b""
+"""Stands for the buyer's own machine, where others have a key."""
+ANYWHERE = -1
+
+
+class Ending(msgspec.Struct, frozen=True, array_like=True, gc=False):
+    """How an input has ended, in the array with this index."""
+
+    array: int
+    exit_code: int | None
+    failure: str
+    is_machines_failure: bool
+    run_ms: int
+    memory_bytes: int
+
+    @property
+    def is_success(self) -> bool:
+        return self.exit_code == 0 and not self.failure
 
 
 class Array(msgspec.Struct, eq=False):
-    """One seller's part. `inputs` are in the order of its queue.
+    """One place's part. `inputs` are in the order of its queue.
 
-    The seller has yet to confirm that it has the `unsent` inputs, and whether it gives up those
+    The place has yet to confirm that it has the `unsent` inputs, and whether it gives up those
     that are `leaving` for the array `target`. It needs the `manifests` to take over any input.
     """
 
@@ -36,6 +60,23 @@ class Array(msgspec.Struct, eq=False):
     has_refused: bool = False
     is_closed: bool = False
     has_ended: bool = False
+    slots: int = 0
+    """In an attended sweep: the inputs that can run there at once."""
+    is_direct: bool = False
+    """Whether the place has no queue, so that the attending command runs each input itself."""
+    undelivered: list[int] = []
+    """In an attended sweep: the inputs whose runs have ended, and which the command must fetch."""
+    done: int = 0
+    failed: int = 0
+    """The endings that the buyer has seen there, also of inputs that have moved on."""
+    is_suspect: bool = False
+    """Whether its machine has had a fault, and no input has ended by itself there since."""
+    is_abandoned: bool = False
+    """Whether all its inputs have left while it was unreachable. Its sale is then cancelled."""
+    disowned: list[bytes] = []
+    """The runs of inputs that left while it was unreachable. They are withdrawn on its return."""
+    remark: str = ""
+    """Why inputs last had to leave it, for the user."""
 
     @property
     def is_settled(self) -> bool:
@@ -43,7 +84,15 @@ class Array(msgspec.Struct, eq=False):
 
     @property
     def takes_more(self) -> bool:
-        return not (self.has_refused or self.is_closed or self.has_ended)
+        return not (self.has_refused or self.is_closed or self.has_ended or self.is_abandoned)
+
+    @property
+    def successes(self) -> int:
+        return max(self.done, self.tally.done)
+
+    @property
+    def failures(self) -> int:
+        return max(self.failed, self.tally.failed)
 
 
 class SweepRecord(msgspec.Struct, eq=False):
@@ -60,6 +109,24 @@ class SweepRecord(msgspec.Struct, eq=False):
     reason: str = ""
     delivered: int | None = None
     """The inputs that have succeeded, once all results are at home."""
+    may_repeat: bool = False
+    """Whether an input that its machine has failed may begin again on another."""
+    unplaced: list[int] = []
+    failed_at: dict[int, list[bytes]] = {}
+    """By input: the machines that have failed it."""
+    endings: dict[int, Ending] = {}
+    withdrawals: int = 0
+
+    is_attended: bool = False
+    """An attended sweep deals its inputs as places get room, and drops those that have ended from
+    its arrays. So its record stays small, however many inputs it has."""
+    is_expecting: bool = False
+    """Whether the attending command is still opening a place."""
+    home_only: int = 0
+    """So many of the first inputs can only run on the buyer's own machine."""
+    next_home_only: int = 0
+    next_input: int = 0
+    """The first inputs of each kind that an attended sweep has never dealt."""
 
     @property
     def has_ended(self) -> bool:
@@ -68,82 +135,131 @@ class SweepRecord(msgspec.Struct, eq=False):
     def compute_run_id(self, index: int) -> bytes:
         return hashlib.sha256(self.job + b"%d %d" % (index, self.moves.get(index, 0))).digest()[:16]
 
+    def list_unfinished(self, array: Array) -> list[int]:
+        return [index for index in array.inputs if index not in self.endings]
+
+    def list_at_seller(self, array: Array) -> list[int]:
+        """The unfinished inputs that a seller has confirmed, and is not being asked to give up."""
+        others = {*array.leaving, *array.undelivered}.union(*array.unsent)
+        return [index for index in self.list_unfinished(array) if index not in others]
+
+    def may_run(self, index: int, array: Array) -> bool:
+        """Whether an input could go to this array from elsewhere."""
+        if index < self.home_only and array.seller != HOME:
+            return False
+        return index not in self.pinned and array.seller not in self.failed_at.get(index, ())
+
     def count_results(self) -> tuple[int, int]:
-        """The inputs that have succeeded, and those that have failed."""
+        """The inputs of a detached sweep that have succeeded, and those that have failed."""
         if self.delivered is not None:
             return self.delivered, self.count - self.delivered
-        done = unfinished = 0
+        done = 0
+        unfinished = 0 if self.has_ended else len(self.unplaced)
         for array in self.arrays:
-            done += min(array.tally.done, len(array.inputs))
-            if not array.has_ended:
-                unfinished += max(0, len(array.inputs) - array.tally.done - array.tally.failed)
+            unknown = len(self.list_unfinished(array))
+            # Only the tally tells of the last inputs, if the seller has left before it was asked.
+            unsurveyed = min(array.successes - array.done, unknown) if array.has_ended else 0
+            done += array.done + unsurveyed
+            unfinished += 0 if array.has_ended else unknown
         return done, self.count - done - unfinished
+
+    # --- what the buyer decides -------------------------------------------------------------------
 
     def assign(self, array: Array, inputs: list[int]) -> None:
         size = self.batch_size
         array.inputs += inputs
         array.unsent += [inputs[start : start + size] for start in range(0, len(inputs), size)]
 
-    def list_movable(self, array: Array) -> list[int]:
-        """The inputs that may move, among those that waited at the array's last tally."""
-        if array.has_ended or not array.tally.waiting:
-            return []
-        waiting = array.inputs[-array.tally.waiting :]
-        return [x for x in waiting if x not in self.pinned and self.moves.get(x, 0) < MOVES_MAX]
-
-    def plan_move(
-        self, target: Array, free_cores: int, sources: Collection[Array]
-    ) -> tuple[Array, list[int]] | None:
-        """The inputs to move to a seller with free cores, so that both end at the same time."""
-        free_slots = free_cores // self.cores
-        if target.tally.waiting or not (free_slots and target.takes_more and target.is_settled):
-            return None
-        sources = [array for array in sources if array.is_settled and self.list_movable(array)]
-        # A seller remembers each withdrawn run, and has room for only so many.
-        moves_left = WAITING_MAX - sum(self.moves.values())
-        if not sources or moves_left <= 0:
-            return None
-        slots = free_slots + target.tally.started
-
-        def count_share(array: Array) -> int:
-            return array.tally.waiting * slots // (slots + array.tally.started)
-
-        source = max(sources, key=count_share)
-        count = min(max(free_slots, count_share(source)), MEMBERS_AT_ONCE, moves_left)
-        return source, self.list_movable(source)[-count:]
-
-    def note_withdrawn(self, source: Array, runs: Collection[bytes]) -> None:
-        moved = [index for index in source.leaving if self.compute_run_id(index) in runs]
-        self.pinned |= set(source.leaving) - set(moved)  # they have started
-        source.leaving = []
-        self._reassign(source, moved, [self.arrays[source.target], source, *self.arrays])
-
-    def note_refused(self, array: Array) -> None:
-        """Give an array's unsent inputs to another seller. Those that none can take have failed."""
-        array.has_refused = True
-        refused = [index for batch in array.unsent for index in batch]
-        array.unsent = []
-        self._reassign(array, refused, self.arrays)
-
-    def _reassign(self, source: Array, inputs: list[int], targets: Sequence[Array]) -> None:
-        gone = set(inputs)
-        source.inputs = [index for index in source.inputs if index not in gone]
+    def take_back(self, source: Array, inputs: list[int]) -> None:
+        """Make inputs unplaced. The caller has made sure that they may leave."""
+        _remove(source, inputs)
         for index in inputs:
             self.moves[index] = self.moves.get(index, 0) + 1
-        if target := next((array for array in targets if array.takes_more), None):
-            self.assign(target, [index for index in inputs if index not in self.pinned])
+        self.unplaced += inputs
+
+    # --- what the places answer -------------------------------------------------------------------
+
+    def note_sent(self, array: Array, batch: list[int]) -> None:
+        array.unsent.remove(batch)
+        array.tally = msgspec.structs.replace(array.tally, waiting=array.tally.waiting + len(batch))
+
+    def note_refused(self, array: Array) -> None:
+        """The seller has none of the unsent inputs, and never will."""
+        array.has_refused = True
+        self.take_back(array, [index for batch in array.unsent for index in batch])
+
+    def note_withdrawn(self, source: Array, runs: Collection[bytes]) -> int:
+        """Returns how many inputs have left. The others of `leaving` had their turn first."""
+        moved = [index for index in source.leaving if self.compute_run_id(index) in runs]
+        source.leaving = []
+        waiting = max(0, source.tally.waiting - len(moved))
+        source.tally = msgspec.structs.replace(source.tally, waiting=waiting)
+        self.withdrawals += len(moved)
+        self.take_back(source, moved)
+        if moved and source.target != ANYWHERE and self.arrays[source.target].takes_more:
+            del self.unplaced[-len(moved) :]
+            self.assign(self.arrays[source.target], moved)
+        return len(moved)
+
+    def note_outcomes(self, array: Array, outcomes: Mapping[int, Outcome]) -> None:
+        """End each input, or make it unplaced if its machine has failed and it may go elsewhere."""
+        number = self.arrays.index(array)
+        returned = []
+        for index, outcome in outcomes.items():
+            ending = Ending(
+                number,
+                outcome.exit_code,
+                outcome.failure,
+                outcome.is_machines_failure,
+                outcome.run_ms,
+                outcome.memory_bytes,
+            )
+            array.done += ending.is_success
+            array.failed += not ending.is_success
+            if outcome.exit_code is not None:
+                array.is_suspect = False
+            elif ending.is_machines_failure and not outcome.has_begun:
+                array.is_suspect = True
+            if self._may_go_on(index, array, outcome):
+                self.failed_at.setdefault(index, []).append(array.seller)
+                array.remark = outcome.failure
+                returned.append(index)
+            else:
+                self.endings[index] = ending
+        self.take_back(array, returned)
+        if self.is_attended:
+            ended = outcomes.keys() - set(returned)
+            _remove(array, ended)
+            for index in ended:
+                self.moves.pop(index, None)
+                self.failed_at.pop(index, None)
+
+    def _may_go_on(self, index: int, array: Array, outcome: Outcome) -> bool:
+        if not outcome.is_machines_failure or (outcome.has_begun and not self.may_repeat):
+            return False
+        others = (other for other in self.arrays if other.seller != array.seller)
+        return self.is_expecting or any(x.takes_more and self.may_run(index, x) for x in others)
 
 
-def deal(count: int, weights: Mapping[str, int], room: Mapping[str, int]) -> list[str]:
-    """The first seller of each input, in proportion to `weights`. They must have `room` for all.
+def _remove(array: Array, inputs: Iterable[int]) -> None:
+    """Batches lose inputs only as a whole, since those of an attended sweep have one input each."""
+    if gone := set(inputs):
+        array.inputs = [index for index in array.inputs if index not in gone]
+        array.undelivered = [index for index in array.undelivered if index not in gone]
+        array.leaving = [index for index in array.leaving if index not in gone]
+        array.unsent = [batch for batch in array.unsent if gone.isdisjoint(batch)]
 
-    Sellers take turns, so the last inputs are the last of every queue.
+
+def deal(count: int, weights: Sequence[int], room: Sequence[int]) -> list[int]:
+    """The place of each input, in proportion to `weights`. They must have `room` for all.
+
+    Places take turns, so the last inputs are the last of every queue.
     """
-    dealt = dict.fromkeys(weights, 0)
-    sellers = []
+    dealt = [0] * len(weights)
+    places = []
     for _ in range(count):
-        open_sellers = (seller for seller in dealt if dealt[seller] < room[seller])
-        chosen = min(open_sellers, key=lambda seller: (dealt[seller] + 1 << 32) // weights[seller])
+        open_places = (place for place in range(len(dealt)) if dealt[place] < room[place])
+        chosen = min(open_places, key=lambda place: (dealt[place] + 1 << 32) // weights[place])
         dealt[chosen] += 1
-        sellers.append(chosen)
-    return sellers
+        places.append(chosen)
+    return places

@@ -263,6 +263,13 @@ def queue(w: Walk) -> None:
         lambda: read(w.me, f"/v1/jobs/{job}")["done"],
         at=job,
     )
+    with pytest.raises((econode.Error, Problem), match="this single detached job"):
+        w.ask("PUT /v1/jobs/{prefix}/start", {"spares": []}, at=job)
+    w.ask.asked.add("PUT /v1/jobs/{prefix}/start")
+    attended = w.me.client.change("POST", "/v1/jobs", object, order | {"run": "5f" * 16})["id"]
+    turn = {"folder": word, "cores": 1, "count": 1, "home_only": 0, "is_expecting": False}
+    turn["places"] = [{"seller": None, "sale": None, "slots": 1}]
+    w.ask("PUT /v1/jobs/{prefix}/sweep/turn", turn, at=attended)
     with pytest.raises((econode.Error, Problem), match=r"no partner|commands can be paid"):
         w.ask("POST /v1/commands", {"argv": ["true"]})
     w.ask.asked.add("POST /v1/commands")

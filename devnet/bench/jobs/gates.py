@@ -27,7 +27,7 @@ class Gates:
             with suppress(OSError):  # the command does not read yet, or has ended
                 os.close(os.open(path, os.O_WRONLY | os.O_NONBLOCK))
 
-    def count_starts(self, prefix: str = "") -> Counter[str]:
-        logs = read_files(self._folder, "*/commands/*/runs/*/log").values()
+    def count_starts(self, prefix: str = "", home: str = "*") -> Counter[str]:
+        logs = read_files(self._folder, f"{home}/commands/*/runs/*/log").values()
         names = (name.decode() for log in logs for name in re.findall(rb"start (\S+)\n", log))
         return Counter(name for name in names if name.startswith(prefix))

@@ -77,6 +77,11 @@ def list_keys(entries: Iterable[Entry]) -> list[bytes]:
     return list(dict.fromkeys(split_keys(b"".join(entry.recipe for entry in entries))))
 
 
+def describe_version(entry: Entry) -> bytes:
+    """A short digest of an entry's kind and content. Its time and its mode do not count."""
+    return hashlib.sha256(bytes([entry.kind]) + entry.content).digest()[:20]
+
+
 def is_valid_path(path: bytes) -> bool:
     parts = path.split(b"/")
     if len(path) > _PATH_BYTES_MAX or len(parts) > DEPTH_MAX or b"\0" in path:

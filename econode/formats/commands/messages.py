@@ -15,18 +15,25 @@ import zstandard
 
 from econode.formats.commands.queue_messages import (
     BID_MAX,
+    MEMBERS_AT_ONCE,
     NO_BID,
     Add,
+    Follow,
+    Following,
     Inspect,
     Inspection,
     ListQueue,
     QueueListing,
     RunId,
+    SetPause,
+    Survey,
     Tally,
     Usage,
     Withdraw,
     Withdrawn,
 )
+from econode.formats.commands.revisions import SellerAbilities
+from econode.formats.commands.states import RunState
 from econode.formats.commands.streams import Segment, StreamRequest
 from econode.formats.compression import expand, read_plain_size
 from econode.problem import InvalidSchema
@@ -50,6 +57,9 @@ ENCLOSED_BYTES_MAX = 128 << 10
 """The content that goes unasked with an offer or an outcome. A home line carries it in about the
 time of the round trip that this saves."""
 MESSAGE_BYTES_MAX = 4 << 20
+DEPOT_PREFIX = b"depot:"
+"""Marks a request that the buyer's own node answers, instead of passing it on to a seller."""
+OFFSET_PAST_LOG_END = 1 << 62
 STDOUT = 1
 STDERR = 2
 LOG_HEAD = struct.Struct(">BI")
@@ -118,6 +128,10 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     bid: Annotated[int, msgspec.Meta(ge=NO_BID, le=BID_MAX)] = NO_BID
     cache: _Count = 0
     """Which of the project's caches to use. The buyer's node gives each API token its own."""
+    follows: bool = False
+    """Whether nothing may start before a `Follow` says so. From revision 4 on."""
+    awaits_recovery: bool = False
+    """Whether an array's run stays queued if the machine fails before its start. Revision 4."""
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -146,6 +160,41 @@ class Outcome(msgspec.Struct, frozen=True):
     is_lost: bool = False
     usage: Usage | None = None
     """Only the output of a single command's call has it."""
+    has_met_limit: bool = False
+    """Whether the `failure` is a limit of time or memory that the order gave. Revision 4."""
+    has_begun: bool = True
+    run_ms: _Count = 0
+    memory_bytes: _Count = 0
+    """From revision 4 on, the responses about one run have these three. The memory is its peak."""
+
+    @property
+    def is_machines_failure(self) -> bool:
+        """Whether the run might have gone better elsewhere. An exit code is the input's own."""
+        return self.exit_code is None and not self.has_met_limit
+
+    @property
+    def is_withdrawal(self) -> bool:
+        return self.failure == WITHDRAWN.failure
+
+
+WITHDRAWN = Outcome(failure="it was withdrawn before its start")
+"""The outcome of a withdrawn run. Stored records and release 0.5.0 have no other sign of that, so
+its text is part of the format and must not change."""
+TIMED_OUT = "it has reached its time limit"
+"""Begins the `failure` of such a run. Before revision 4, nothing else tells it from others."""
+
+
+class RunStatus(msgspec.Struct, frozen=True, array_like=True):
+    """A run that the seller lacks has no `state`. One whose time is unpaid has no `outcome`."""
+
+    state: RunState | None = None
+    outcome: Outcome | None = None
+
+
+class Surveyed(msgspec.Struct, frozen=True, tag="surveyed"):
+    """The status of each run of a `Survey`, in its order. The outcomes name no files."""
+
+    runs: Annotated[tuple[RunStatus, ...], msgspec.Meta(max_length=MEMBERS_AT_ONCE)]
 
 
 class Probe(msgspec.Struct, frozen=True, tag="probe"):
@@ -211,6 +260,13 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
         """Whether the command is queued, being prepared or frozen. No field but `phase` says so."""
         return bool(self.phase)
 
+    def read_outcome(self) -> Outcome | None:
+        """The outcome, with `has_met_limit` set for an older seller, too."""
+        outcome = self.outcome
+        if outcome is None or SellerAbilities.from_revision(self.revision).explains_failures:
+            return outcome
+        return msgspec.structs.replace(outcome, has_met_limit=outcome.failure.startswith(TIMED_OUT))
+
 
 class Input(msgspec.Struct, frozen=True, tag="input"):
     """Standard input from `offset` on. Unless it `is_spooled`, the command's reading paces it."""
@@ -272,6 +328,9 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     has_gpu: bool = False
     channels: _PackagingNames = ()
     lacking: _PackagingNames = ()
+    has_folders: bool = False
+    has_network: bool = False
+    """Whether the seller grants these to this buyer. From revision 4 on."""
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
@@ -293,6 +352,9 @@ Request = (
     | Withdraw
     | ListQueue
     | Inspect
+    | Survey
+    | SetPause
+    | Follow
     | StreamRequest
 )
 Response = (
@@ -305,6 +367,8 @@ Response = (
     | Withdrawn
     | QueueListing
     | Inspection
+    | Surveyed
+    | Following
     | Segment
 )
 

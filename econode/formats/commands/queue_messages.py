@@ -4,6 +4,7 @@ They travel and are encoded like those of `messages`, and are safe to repeat.
 A "sale" is one paid call: a single command, or an array of commands that share one order.
 """
 
+from enum import StrEnum
 from typing import Annotated
 
 import msgspec
@@ -17,6 +18,11 @@ ENTRIES_MAX = 5_000
 NAME_CHARS_MAX = 100
 PRICE_POINTS_MAX = 200
 USAGE_STEPS_MAX = 60
+FAILURES_MAX = 10
+"""After so many failures and no success, a machine pauses its part of a sweep."""
+PAUSE_SECONDS = 60
+PREDECESSORS_MAX = 1_000
+EDITED_MAX = 10_000
 NO_BID = 100
 RESERVE = 125
 USUAL_BID = 200
@@ -59,6 +65,56 @@ class Withdrawn(msgspec.Struct, frozen=True, tag="withdrawn"):
     runs: _RunIds
 
 
+class Survey(msgspec.Struct, frozen=True, tag="survey"):
+    """Asks for the states and the outcomes of many runs. The response is a `Surveyed`."""
+
+    runs: _RunIds
+
+
+class Pause(StrEnum):
+    """Why a seller starts none of a sale's waiting runs, although it may have free cores."""
+
+    FAULT = "fault"
+    """The machine has just failed a run, as by a full disk or a broken environment."""
+    FAILURES = "failures"
+    """Many runs have failed, and none has succeeded."""
+    FOLLOWS = "follows"
+    """The sale waits for the files of other jobs."""
+
+
+class SetPause(msgspec.Struct, frozen=True, tag="set-pause"):
+    """Sets the time that is left of an array's pause for a fault or for failures, if it has one."""
+
+    sale: RunId
+    seconds: Annotated[int, msgspec.Meta(ge=0, le=PAUSE_SECONDS)]
+
+
+class Follow(msgspec.Struct, frozen=True, tag="follow"):
+    """Says what a sale that `follows` other jobs waits for. A higher `number` replaces a lower one.
+
+    With `inherited`, the recipe of a manifest of changes, the sale starts now. With `after`, it
+    starts when each of those jobs has that many successful runs at this seller; `edited` is then
+    for `protocols.runs.chains.merge`. With neither, it waits for a further request.
+    `base` replaces the first manifest of its order.
+    """
+
+    sale: RunId
+    number: _Count
+    base: bytes | None = None
+    inherited: bytes | None = None
+    after: Annotated[
+        tuple[tuple[_Key, _Count], ...], msgspec.Meta(max_length=PREDECESSORS_MAX)
+    ] = ()
+    edited: Annotated[dict[bytes, bytes], msgspec.Meta(max_length=EDITED_MAX)] = {}
+
+
+class Following(msgspec.Struct, frozen=True, tag="following"):
+    """Whether a sale has its files. `conflict` names a path that keeps them from being merged."""
+
+    has_begun: bool
+    conflict: _Text = ""
+
+
 class ListQueue(msgspec.Struct, frozen=True, tag="list-queue"):
     """Asks for the unfinished sales of all buyers, or only for the sender's."""
 
@@ -93,6 +149,8 @@ class QueueEntry(msgspec.Struct, frozen=True, kw_only=True):
     gpus: _Count
     tally: Tally
     is_urgent: bool = False
+    pause: Pause | None = None
+    """With a pause, `reason` is about the waiting runs, even if others still run."""
 
 
 class PricePoint(msgspec.Struct, frozen=True, array_like=True):

@@ -1,18 +1,20 @@
 """The revisions of the messages about commands, and the abilities that each has brought.
 
 Only this module compares revisions. Release 0.4.0 has revision 0, and ignores later fields.
-Release 0.5.0 has revision 3; revisions 1 and 2 were steps of its development.
+Release 0.5.0 has revision 3; revisions 1 and 2 were steps of its development. Release 0.6.0 has
+revision 4.
 """
 
 from typing import Self
 
 import msgspec
 
-REVISION = 3
+REVISION = 4
 """The revision of this release."""
 _REVISION_OF_LASTING_PROJECTS = 1
 _REVISION_OF_TOOLS = 2
 _REVISION_OF_QUEUE = 3
+_REVISION_OF_CHAINS = 4
 
 
 class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
@@ -34,11 +36,17 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     lends_idle_cores: bool
     """It lets an order that `borrows` use idle cores, and bills the busy ones. Since 0.5.0."""
     runs_arrays: bool
-    """It takes an order that `is_array`, as `--each --detach` needs. Since 0.5.0."""
+    """It takes an order that `is_array`, as `--each` needs. Since 0.5.0."""
     has_streams: bool
     """It serves terminals, shells and forwarded ports. Since 0.5.0."""
     stores_offered_chunks: bool
     """It stores the chunks that come with an `Offer`. Since 0.5.0."""
+    explains_failures: bool
+    """Its outcomes say whether a run has begun, and whether it met its own limit. Since 0.6.0."""
+    names_grants: bool
+    """Its response to a probe says whether it grants folders and the network. Since 0.6.0."""
+    runs_chains: bool
+    """It lets an order that `follows` wait for a `Follow`. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -53,6 +61,9 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             runs_arrays=revision >= _REVISION_OF_QUEUE,
             has_streams=revision >= _REVISION_OF_QUEUE,
             stores_offered_chunks=revision >= _REVISION_OF_QUEUE,
+            explains_failures=revision >= _REVISION_OF_CHAINS,
+            names_grants=revision >= _REVISION_OF_CHAINS,
+            runs_chains=revision >= _REVISION_OF_CHAINS,
         )
 
 
@@ -65,6 +76,8 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """It renews a tab that has lapsed while its command ran. Since 0.5.0."""
     opens_streams: bool
     """It can open a shell or a port of a running command. Since 0.5.0."""
+    heeds_pauses: bool
+    """It takes the inputs of a paused array elsewhere. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -72,4 +85,5 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             manages_outside_files=revision >= _REVISION_OF_LASTING_PROJECTS,
             renews_tab=revision >= _REVISION_OF_QUEUE,
             opens_streams=revision >= _REVISION_OF_QUEUE,
+            heeds_pauses=revision >= _REVISION_OF_CHAINS,
         )

@@ -474,6 +474,48 @@ def test_json_names_the_failed_inputs_of_a_detached_sweep(user):
     assert (summary["exit_code"], list(summary["failed_inputs"])) == (1, ["3"])
 
 
+def test_a_table_is_swept_and_each_input_is_shown_and_logged_by_itself(user):
+    (user.folder / "grid.csv").write_bytes(b'\xef\xbb\xbfname;size\r\n"a b";0\r\n$(c);3\r\n')
+    script = "echo {name}; exit {size}"
+    job = user.sh(script, "--each", "grid.csv", "--columns", "--detach")[0].strip()
+    user.type("job", "wait", job, code=1)
+
+    def list_inputs():
+        return json.loads(user.type("job", "show", job, "--json")[0])["inputs"]
+
+    wait_until(lambda: [x["exit_code"] for x in list_inputs()] == [0, 3], "both endings", 60)
+    assert {(x["seller"], x["run_ms"] > 0) for x in list_inputs()} == {
+        (user.lab.peer_ids["seller"], True)
+    }
+    assert re.search(r"2 +\$\(c\),3 +failed", user.type("job", "show", job)[0])
+    out, names = user.type("job", "logs", job, "--failed")
+    assert (out, "input 2, $(c),3: exit code 3" in names) == ("$(c)\n", True)
+    assert user.type("job", "logs", job, "--input", "1")[0] == "a b\n"
+
+
+def test_a_chain_at_one_seller_runs_while_the_buyer_is_off(lab, user):
+    script = f"{GATED}; echo one >model.pt; rm old.csv"
+    (user.folder / "old.csv").touch()
+    first = user.sh(script, "--detach")[0].strip()
+    out, text = user.sh("cp model.pt second.csv; ls >seen.txt", "--detach", "--after", first)
+    assert "may be off now" in text
+    last = user.sh("cat second.csv >>third.csv; touch ended", "--detach", "--after", out.strip())[0]
+    assert (user.read_job()["chain"], user.read_job()["after"][:12]) == ("waiting", out.strip())
+    lab.nodes["buyer"].kill()
+    wait_until(lambda: find_paths(lab.folder, "seller/commands/*/checkouts/*/starts.txt"), "it", 60)
+    user.open_gate()
+    wait_until(lambda: find_paths(lab.folder, "seller/commands/*/checkouts/*/ended"), "the end", 60)
+    lab.start("buyer")
+    lab.wait_trading("buyer")
+    user.type("job", "wait", last.strip())
+    user.type("job", "fetch", last.strip())
+    assert (user.folder / "third.csv").read_text() == "one\n"
+    assert (user.folder / "seen.txt").read_text().split() == [
+        *("model.pt", "second.csv", "seen.txt", "starts.txt")
+    ]
+    assert not (user.folder / "model.pt").exists()  # it is held, as after any run
+
+
 class OnNodes:
     """The oracle's way through the real commands."""
 

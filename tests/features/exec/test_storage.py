@@ -16,7 +16,7 @@ from econode.formats.commands.messages import Outcome
 from econode.formats.commands.states import RunState
 from node.features.pooling.exec import storage
 from node.features.pooling.exec.caches import HomeCaches
-from node.features.pooling.runs.hosted import HostedRun
+from node.features.pooling.runs.hosted import BuyerRuns, HostedRun
 from node.features.pooling.runs.records import RunRecord
 from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
@@ -61,13 +61,16 @@ async def test_a_cache_counts_each_file_once_and_is_cleared_even_while_in_use(tm
 async def test_the_quota(tmp_path, monkeypatch):
     monkeypatch.setattr(storage, "_RECENT_SECONDS", -1)
     config = Config(storage=Storage(command_bytes_max=20 * MB))
-    services = {RunStore: RunStore(tmp_path), Sales: SimpleNamespace(runs=defaultdict(dict))}
+    services = {
+        RunStore: RunStore(tmp_path),
+        Sales: SimpleNamespace(runs=defaultdict(BuyerRuns), list_awaited_jobs=lambda _: set()),
+    }
     disk = storage.CommandStorage(SimpleNamespace(services=services, config=config))
     space, other = disk.open_space(b"a" * 32), disk.open_space(b"b" * 32)
     (_, cached), (changes, result) = store_folder(space), store_folder(space)
     run = HostedRun(services[RunStore], b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
     run.end(Outcome(0, "", changes))
-    space.commands[b"run"] = run
+    space.commands.add(run)
     assert all(other.store.flag_lacking(cached))
     await disk.ensure_free_bytes(space, 5 * MB)
     with pytest.raises(OSError, match="command_bytes_max"):
@@ -80,7 +83,7 @@ async def test_the_quota(tmp_path, monkeypatch):
 
 def test_files_from_outside_the_project_stay_if_a_newer_release_wrote_the_store(tmp_path):
     run = HostedRun(RunStore(tmp_path), b"a" * 32, b"run", RunRecord(b"job", b"/p", ()))
-    space = storage.Space(tmp_path / (b"a" * 32).hex(), {})
+    space = storage.Space(tmp_path / (b"a" * 32).hex(), BuyerRuns())
     with closing(sqlite3.connect(space.folder / "chunks.sqlite3")) as db:
         db.execute("PRAGMA user_version = 7")
     run.folder.mkdir()

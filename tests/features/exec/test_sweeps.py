@@ -1,18 +1,18 @@
-"""Sweeps without nodes: moves under crashes, the work list, consent, and the project's history."""
+"""Sweeps without nodes: the placing under accidents, consent, and the project's history."""
 
-import random
+import signal
+import subprocess
+import sys
 import time
-from collections import Counter
-from contextlib import closing, suppress
+from collections import Counter, defaultdict
+from contextlib import closing
 from types import SimpleNamespace
 
 import msgspec
 import pytest
-import trio
-from trio.testing import MockClock
 
+from devnet.sim.queues import sweeps as simulation
 from econode.exec.packing import ProjectPacker
-from econode.exec.resuming import Item
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent
@@ -20,134 +20,175 @@ from econode.folders.history import History
 from econode.folders.project import Project
 from econode.folders.scope import Extra, ExtraKind
 from econode.folders.shipment import pack
-from econode.formats.commands import messages
-from econode.formats.commands.messages import Done, Lacking, Offer, Poll, Progress, Refusal
-from econode.formats.commands.queue_messages import (
-    Add,
-    QueueEntry,
-    QueueListing,
-    Tally,
-    Withdraw,
-    Withdrawn,
-)
-from econode.formats.commands.states import RunState
-from econode.schemas.commands import SweepInput
-from node.features.pooling.exec.commands.work_list import HOME, WorkList
-from node.features.pooling.exec.sweeps import Shepherd
-from node.problem import Problem
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import Pause, Tally
+from node.features.pooling.exec.commands.own_processes import supervise
+from node.features.pooling.exec.shepherd import Shepherd
+from protocols.runs.pausing import FAULTS_MAX, Brake
+from protocols.runs.placing import Placement, View
 from protocols.runs.sweeps import Array, SweepRecord, deal
 
-JOB = bytes(32)
-COUNT = 30
+FULL_DISK = Outcome(failure="its disk is full", has_begun=False)
+LOST = Outcome(failure="its node has stopped", is_lost=True)
 
 
-class Seller:
-    """Runs one command at a time, which ends in a tick with the probability `speed`."""
-
-    def __init__(self, speed, has_files=True, room=1_000):
-        self.speed, self.has_files, self.room = speed, has_files, room
-        self.known, self.withdrawn, self.waiting, self.starts = set(), set(), {}, []
-        self.busy, self.is_open = 0, True
-
-    def tick(self, dice):
-        self.busy &= dice.random() > self.speed
-        if self.waiting and not self.busy:
-            self.starts.append(self.waiting.pop(next(iter(self.waiting))))
-            self.busy = 1
-
-    def serve(self, request):
-        match request:
-            case Add():
-                new = {x.run: int(x.argv[0]) for x in request.members if x.run not in self.known}
-                if request.members and (len(self.known) >= self.room or not self.is_open):
-                    return Refusal("it is full")
-                self.known |= new.keys()
-                self.waiting |= new
-                self.is_open &= not request.is_last
-                return Done()
-            case Withdraw():
-                for run in self.waiting.keys() & request.runs:
-                    del self.waiting[run]
-                    self.withdrawn.add(run)
-                return Withdrawn(tuple(self.withdrawn.intersection(request.runs)))
-            case Offer():
-                return Lacking(True, bytes([not self.has_files]))
-            case Poll():
-                return Progress(request.run in self.known)
-        tally = Tally(len(self.waiting), self.busy, len(self.starts) - self.busy)
-        rest = {"command": "", "reason": "", "age_ms": 0, "cores": 1, "memory_bytes": 0, "gpus": 0}
-        entry = QueueEntry(
-            buyer=JOB, job=JOB, state=RunState.QUEUED, borrows=False, tally=tally, **rest
-        )
-        return QueueListing(1, 1 - self.busy, (entry,))
+@pytest.mark.parametrize("simulate", [simulation.simulate_accidents, simulation.simulate_attended])
+def test_no_input_is_lost_or_starts_twice_despite_accidents(simulate):
+    results = {seed: simulate(seed) for seed in range(30)}
+    assert {seed: x for seed, x in results.items() if x.lost or x.repeated} == {}
+    assert sum(x.done for x in results.values()) > 2 * sum(x.failed for x in results.values())
 
 
-class World:
-    """The buyer's store and channel. Any write may be its last, and any message may be lost."""
-
-    def __init__(self, seed, sellers):
-        self.dice, self.sellers = random.Random(seed), sellers
-        arrays = [Array(name, bytes(16), (b"",)) for name in sellers]
-        self.sweep = SweepRecord(JOB, b"", COUNT, 1, 4, arrays, pinned={COUNT - 1})
-        self.sweep.assign(arrays[0], list(range(COUNT)))
-        self.disk = msgspec.msgpack.encode(self.sweep)
-
-    def put(self, key, sweep):
-        self.sweep = sweep
-
-    async def flush(self):
-        if self.dice.random() < 0.2:
-            raise OSError
-        self.disk = msgspec.msgpack.encode(self.sweep)
-
-    async def read(self, key):
-        inputs = [SweepInput((b"%d" % index,), (), b"", "", True) for index in range(COUNT)]
-        return msgspec.msgpack.encode(inputs)
-
-    async def ask(self, name, job, data):
-        self.sellers[name].tick(self.dice)
-        if self.dice.random() > 0.1:
-            response = self.sellers[name].serve(messages.decode(data, messages.Request))
-            if self.dice.random() > 0.2:
-                return messages.encode(response)
-        raise Problem("seller-away", "")
-
-    async def run(self):
-        with trio.fail_after(5_000):
-            while True:
-                shepherd = Shepherd(msgspec.msgpack.decode(self.disk, type=SweepRecord), self, self)
-                with suppress(OSError):
-                    while any(x.is_open or x.waiting for x in self.sellers.values()):
-                        await trio.sleep(1)
-                        await shepherd.step()
-                    return
+def test_the_simulation_notices_a_repeated_start(monkeypatch):
+    monkeypatch.setattr(SweepRecord, "_may_go_on", lambda self, index, *_: index not in self.moves)
+    assert any(simulation.simulate_accidents(seed).repeated for seed in range(30))
 
 
-@pytest.mark.parametrize("seed", range(10))
-def test_each_input_starts_once_despite_crashes_and_lost_messages(seed):
-    slow, fast, bare = Seller(0.05), Seller(0.7), Seller(1, has_files=False)
-    sellers = {b"slow": slow, b"full": Seller(1, room=3), b"fast": fast, b"bare": bare}
-    trio.run(World(seed, sellers).run, clock=MockClock(autojump_threshold=0))
-    assert sorted(x for seller in sellers.values() for x in seller.starts) == list(range(COUNT))
-    assert fast.starts
-    assert COUNT - 1 in slow.starts
-    assert not bare.starts
+def test_a_seller_that_fails_everything_takes_few_inputs():
+    assert simulation.simulate_failing_seller(1).failed <= 50
+    assert simulation.simulate_failing_seller(1, is_control=True).failed > 333
+
+
+class Two:
+    """A detached sweep with twenty inputs at each of two busy sellers."""
+
+    def __init__(self, **fields):
+        self.bad, self.good = arrays = [Array(name, bytes(16), ()) for name in (b"bad", b"good")]
+        self.sweep = SweepRecord(bytes(32), b"", 40, 1, 40, arrays, set(), **fields)
+        self.views = defaultdict(lambda: View(is_reachable=True, cores=2, has_files=True))
+        for array, inputs in zip(arrays, (range(20), range(20, 40)), strict=True):
+            array.inputs = list(inputs)
+            array.tally = Tally(waiting=18, started=2)
+
+    def look(self, now_s=0):
+        return Placement(self.sweep, self.views, now_s)
+
+    def withdraw(self):
+        self.sweep.note_withdrawn(self.bad, set(map(self.sweep.compute_run_id, self.bad.leaving)))
+        self.look().decide()
+
+
+@pytest.mark.parametrize(
+    ("outcome", "may_repeat", "goes_on"),
+    [
+        (Outcome(1), True, False),
+        (Outcome(failure="time", has_met_limit=True), True, False),
+        (FULL_DISK, False, True),
+        (LOST, False, False),
+        (LOST, True, True),
+    ],
+)
+def test_only_a_machines_failure_is_tried_elsewhere(outcome, may_repeat, goes_on):
+    two = Two(may_repeat=may_repeat)
+    two.sweep.note_outcomes(two.bad, {0: outcome})
+    two.look().decide()
+    assert (0 in two.good.inputs, 0 in two.sweep.endings) == (goes_on, not goes_on)
+
+
+def test_a_machine_with_a_fault_loses_its_queue_and_gets_one_input_until_it_has_recovered():
+    two = Two()
+    two.views[two.bad].pause = Pause.FAULT
+    two.views[two.bad].reason = "its disk is full"
+    two.look().decide()
+    assert two.look().explain_standstill(two.bad) == "its disk is full"
+    two.withdraw()
+    assert (two.bad.inputs, len(two.good.inputs)) == ([], 40)
+    two.good.unsent = []
+    two.good.tally = Tally(waiting=38, started=2)
+    two.bad.tally = Tally()
+    two.views[two.bad] = View(is_reachable=True, cores=2, free_cores=2, has_files=True)
+    two.look().decide()
+    assert len(two.good.leaving) == 1
+    two.good.leaving = []
+    two.bad.inputs = [0]
+    two.sweep.note_outcomes(two.bad, {0: Outcome(0)})
+    two.look(now_s=60).decide()
+    assert len(two.good.leaving) == 19
+
+
+def test_a_failing_seller_stays_paused_until_another_has_a_verdict():
+    two = Two()
+    two.bad.tally = Tally(waiting=10, failed=10)
+    two.views[two.bad].pause = Pause.FAILURES
+    two.look().decide()
+    assert (two.bad.leaving, two.look().choose_pause_s(two.bad)) == ([], 60)
+    two.good.tally = Tally(waiting=8, started=2, failed=10)
+    assert two.look().choose_pause_s(two.bad) is None
+    two.good.tally = Tally(waiting=17, started=2, done=1)
+    two.look().decide()
+    two.withdraw()
+    assert (two.bad.inputs, two.bad.remark[:21]) == ([], "10 inputs have failed")
+
+
+@pytest.mark.parametrize(
+    ("may_repeat", "seconds", "left"), [(False, 10**6, 20), (True, 599, 20), (True, 600, 0)]
+)
+def test_inputs_leave_an_unreachable_machine_only_with_retry(may_repeat, seconds, left):
+    two = Two(may_repeat=may_repeat)
+    two.views[two.bad] = View(unreachable_s=seconds)
+    two.look().decide()
+    assert (len(two.bad.inputs), two.bad.is_abandoned) == (left, not left)
+
+
+@pytest.mark.parametrize(
+    ("before", "is_line_up", "counts"), [(0, True, False), (3, False, False), (3, True, True)]
+)
+def test_the_laptops_sleep_counts_only_against_a_seller_that_was_gone_before_and_after(
+    before, is_line_up, counts
+):
+    two = Two()
+    clock = SimpleNamespace(now=0)
+    shepherd = Shepherd(two.sweep, None, None, lambda: clock.now)
+    shepherd.views[two.good].is_reachable = is_line_up
+    shepherd._count_time(two.bad, True)
+    for seconds in [*[1] * before, 3_600, *[1] * 30]:
+        clock.now += seconds
+        shepherd._count_time(two.bad, False)
+    assert (shepherd.views[two.bad].unreachable_s >= 600) == counts
+
+
+def test_a_seller_pauses_once_for_failures_and_gives_up_after_an_hour_of_faults():
+    brake = Brake()
+    brake.note_totals(done=0, failed=9, now_s=0)
+    assert brake.find_pause(0) is None
+    brake.note_totals(done=0, failed=10, now_s=0)
+    assert [brake.find_pause(59), brake.find_pause(60)] == [Pause.FAILURES, None]
+    brake.note_totals(done=0, failed=20, now_s=60)
+    assert brake.find_pause(60) is None
+    for minute in range(1, FAULTS_MAX + 2):
+        assert not brake.is_hopeless
+        brake.note_fault("full", 60 * minute)
+        brake.note_fault("full", 60 * minute + 1)
+    assert brake.is_hopeless
+
+
+def test_a_record_of_release_0_5_0_is_read():
+    array = {"seller": b"a", "sale": bytes(16), "manifests": [], "inputs": [0, 1, 2]}
+    array |= {"tally": {"done": 2, "failed": 1}, "has_ended": True}
+    stored = {"job": bytes(32), "folder": b"", "count": 3, "cores": 1, "batch_size": 9}
+    sweep = msgspec.convert(stored | {"arrays": [array], "pinned": []}, SweepRecord)
+    assert (sweep.count_results(), sweep.may_repeat) == ((2, 1), False)
 
 
 def test_inputs_are_dealt_by_weight_as_far_as_there_is_room():
-    sellers = deal(52, {"a": 32, "b": 8, "c": 64}, {"a": 99, "b": 99, "c": 2})
-    assert Counter(sellers) == {"a": 40, "b": 10, "c": 2}
+    assert Counter(deal(52, [32, 8, 64], [99, 99, 2])) == {0: 40, 1: 10, 2: 2}
 
 
-def test_a_withdrawn_input_waits_for_its_heir_until_that_leaves():
-    first, second = items = Item(1, "a"), Item(2, "b")
-    work = WorkList(items)
-    for machine in (HOME, "busy"):
-        work.join(machine)
-    work.hand_over(work.take("busy"), HOME)
-    assert work.take("busy") is second
-    work.leave(HOME)
-    assert work.take("busy") is first
+@pytest.mark.parametrize(
+    ("code", "limits", "ending"),
+    [
+        ("x = b'x' * (80 << 20); time.sleep(600)", (0, 40 << 20), "memory"),
+        ("os.fork() or (x := b'x' * (80 << 20)); time.sleep(600)", (0, 40 << 20), "memory"),
+        ("time.sleep(600)", (1, 0), "time limit"),
+        ("os.kill(os.getpid(), 9)", (600, 1 << 30), 128 + signal.SIGKILL),
+    ],
+)
+def test_limits_hold_on_the_own_machine(code, limits, ending):
+    command = [sys.executable, "-c", f"import os, time; {code}"]
+    with subprocess.Popen(command, start_new_session=True, stdin=subprocess.DEVNULL) as process:
+        outcome = supervise(process, *limits)
+    assert not outcome.is_machines_failure
+    assert ending == outcome.exit_code or ending in outcome.failure
 
 
 def test_an_unfetched_job_outlasts_the_history_of_others(tmp_path, monkeypatch):

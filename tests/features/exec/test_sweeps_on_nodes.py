@@ -147,3 +147,122 @@ def test_the_largest_sweep_is_queued_and_cancelled(night, user):
     user.type("job", "cancel", job)
     wait_until(lambda: not count_commands(), "empty queues", 60)
     assert "0 of 10000 done (--resume" in user.type("job", "fetch", job)[1]
+
+
+def wait_for(user, job, holds, what):
+    wait_until(lambda: holds(json.loads(user.type("job", "show", job, "--json")[0])), what, 90)
+
+
+def start(user, script, *options):
+    return user.sh(script, "--detach", *options)[0].strip()
+
+
+@pytest.fixture
+def blockers(night, user):
+    """A job that fills each seller, by that seller."""
+    sellers = [night.lab.peer_ids[name] for name in NAMES[1:]]
+    jobs = {peer: start(user, "sleep 600", "--on", peer, "--cores", "2") for peer in sellers}
+    yield jobs
+    states = night.lab.type("buyer", "job", "cancel", *jobs.values())
+    assert [x["state"] for x in states] == ["cancelled"] * 2
+
+
+def test_a_waiting_job_moves_to_an_idle_seller_under_its_tokens_limit(night, user, gates, blockers):
+    (user.folder / "in.csv").write_text("sent")
+    with night.lab.connect("buyer") as node:
+        token = node.ask("POST", "/v1/tokens", body={"name": "m", "may": "trade", "limit": 5_000})
+    user.variables["ECONODE_TOKEN"] = token["secret"]
+    job = start(user, 'echo "start moved"; cp in.csv out.csv')
+    (user.folder / "in.csv").write_text("edited later")
+    following = user.start("job", "logs", job, "--follow")
+    (holder,) = (x["seller"] for x in show(user, job, "command"))
+    night.lab.nodes["buyer"].kill()
+    night.switch_on("buyer")
+    night.lab.wait_trading("buyer")
+    (other,) = blockers.keys() - {holder}
+    night.lab.type("buyer", "job", "cancel", blockers[other])
+    assert following.communicate(timeout=90)[0] == b"start moved\n"
+    user.type("job", "wait", job)
+    user.type("job", "fetch", job)
+    assert (user.folder / "out.csv").read_text() == "sent"
+    assert show(user, job, "command")[0]["seller"] == other
+    assert gates.count_starts("moved") == {"moved": 1}
+    with night.lab.connect("buyer") as node:
+        runs = node.jobs.get(job)
+    assert runs["token_id"] == token["id"]
+
+
+def test_a_held_file_pauses_a_chain_across_sellers_until_it_is_accepted(night, user):
+    on = {name: ("--on", night.lab.peer_ids[name]) for name in NAMES[1:]}
+    first = start(user, "echo 1 >plain.csv; echo 2 >model.pkl", *on["one"])
+    out, text = user.sh("cat plain.csv model.pkl >b.csv", "--detach", "--after", first, *on["two"])
+    assert "needs your node" in text
+    second = out.strip()
+    third = start(user, "cat model.pkl b.csv >c.csv", "--after", second, *on["one"])
+    wait_for(user, second, lambda job: job["chain"] == "paused", "the pause")
+    assert f"job fetch {first}" in show(user, second, "waits")[0]
+    assert "model.pkl" in user.type("job", "fetch", first)[1]
+    assert show(user, second, "chain") == ["paused"]
+    assert "goes on" in user.type("job", "fetch", first, "--accept")[1]
+    user.type("job", "wait", third)
+    user.type("job", "fetch", third)
+    assert (user.folder / "c.csv").read_text().split() == ["2", "1", "2"]
+
+
+def test_a_conflict_pauses_a_chain_at_one_seller_and_a_fetch_merges_the_lines(night, user):
+    on = "--on", night.lab.peer_ids["one"]
+    (user.folder / "all.log").touch()
+    sweep = detach(user, "echo $0 >>all.log", ["a", "b"], *on)
+    report = start(user, "sort all.log >sorted.txt", "--after", sweep)
+    wait_for(user, report, lambda job: "two versions of all.log" in job["waits"], "the pause")
+    user.type("job", "fetch", sweep)
+    user.type("job", "wait", report)
+    user.type("job", "fetch", "--all")
+    assert (user.folder / "sorted.txt").read_text() == "a\nb\n"
+
+
+def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night, user, gates):
+    first = start(user, f"set -- first; sh -c '{SCRIPT}' first; exit 3")
+    second = start(user, "true", "--after", first)
+    wait_until(lambda: gates.open("first") or show(user, first, "failed") == [1], "its end", 60)
+    wait_for(user, second, lambda job: "exit code is 3" in job["waits"], "the cause")
+    assert "has not succeeded" in user.sh("true", "--detach", "--after", first, code=125)[1]
+    with night.lab.connect("buyer") as node:
+        token = node.ask("POST", "/v1/tokens", body={"name": "f", "may": "trade", "limit": 100})
+    user.variables["ECONODE_TOKEN"] = token["secret"]
+    assert "that you have begun" in user.sh("true", "--detach", "--after", second, code=125)[1]
+    night.lab.type("buyer", "job", "cancel", second)
+
+
+def test_collected_results_come_while_their_seller_is_off(night, user):
+    job = detach(user, "echo log $0; seq 99999 >$0.txt", "ab", "--on", night.lab.peer_ids["two"])
+    user.type("job", "wait", job)
+    depot = night.lab.folder / "buyer/commands"
+    wait_until(lambda: sum(x.stat().st_size for x in depot.glob("depot*")) > 500_000, "them", 60)
+    wait_until(lambda: user.type("job", "logs", job)[0].count("log") == 2, "the logs", 60)
+    night.switch_off("two")
+    try:
+        assert "2 of 2 done" in user.type("job", "fetch", job)[1]
+        assert (user.folder / "b.txt").read_text().endswith("99999\n")
+    finally:
+        night.switch_on("two")
+        night.lab.wait_trading("two")
+
+
+def test_an_attended_sweep_outlasts_its_node_and_leaves_a_dead_seller(night, user, gates):
+    user.sh("true", "--on", night.lab.peer_ids["two"])
+    (user.folder / "inputs").write_text("\n".join(f"e{number}" for number in range(8)))
+    user.variables["PATH"] = ""
+    sweep = user.start("exec", "-y", "--each", "inputs", "--", "sh", "-c", SCRIPT)
+    wait_until(lambda: len(gates.list_waiting("e")) == 4, "four starts", 60)
+    night.lab.nodes["buyer"].kill()
+    night.switch_on("buyer")
+    night.lab.nodes["two"].kill()
+    try:
+        wait_until(lambda: gates.open("e", "one") or sweep.poll() is not None, "its end", 180)
+    finally:
+        night.switch_on("two")
+        night.lab.wait_trading("two")
+    text = sweep.stderr.read().decode()
+    assert (sweep.returncode, "8 of 8 done" in text, "cannot be reached" in text) == (0, True, True)
+    assert set(gates.count_starts("e", "one").values()) == {1}

@@ -41,7 +41,8 @@ def test_an_input_stays_one_word_in_a_script(tmp_path, shell, word):
 def test_inputs_come_from_lines_or_a_pattern(tmp_path, monkeypatch, encoding):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "-list").write_bytes("é 1\r\n\r\nb".encode(encoding))
-    assert (read_inputs("-list", ["x"]), read_inputs("*", ["x"])) == (["é 1", "b"], ["./-list"])
+    assert read_inputs("-list", ["x"]) == [("é 1", {}), ("b", {})]
+    assert read_inputs("*", ["x"]) == [("./-list", {})]
     with pytest.raises(Problem, match="expanded"):
         read_inputs("-list", ["-list", "--", "gzip"])
     with pytest.raises(Problem, match="matches"):

@@ -149,6 +149,13 @@ class BoughtRuns:
         else:
             self._deals.cancel(self._deals.get(exchange.seller), exchange)
 
+    def cancel(self, id_: bytes) -> None:
+        """Cancel a run, whether or not a program attends it."""
+        if (run := self.find(id_)) and (exchange := self._find_exchange(run)):
+            exchange.problem = Problem("cancelled", "the run was cancelled", status=409)
+            exchange.news.set()
+            self._deals.cancel(self._deals.get(run.seller), exchange)
+
     def finish(self, run: BoughtRun, output_bytes: int | None) -> None:
         """Note that a result of this size has reached its program; None if it could not."""
         if run.id not in self._deals.get(run.seller).delivered:

@@ -15,6 +15,7 @@ Invariants:
 import signal
 import time
 from contextlib import suppress
+from functools import partial
 from urllib.parse import parse_qs
 
 import trio
@@ -23,7 +24,9 @@ from starlette.types import Receive, Scope, Send
 
 from econode.formats.commands import messages
 from econode.formats.commands.messages import (
+    DEPOT_PREFIX,
     WARE,
+    Done,
     Fetched,
     Interrupt,
     Order,
@@ -31,7 +34,6 @@ from econode.formats.commands.messages import (
     Poll,
     Progress,
 )
-from econode.formats.commands.queue_messages import Tally
 from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import MS_MAX, Head, decode_input, encode_input
 from econode.formats.pack_format import InvalidPack
@@ -45,6 +47,7 @@ from node.features.calls.calls.exchanges import BoughtRun
 from node.features.calls.calls.market import UNREACHED, replace_unprintable
 from node.features.pooling.exec.bids import Bids
 from node.features.pooling.exec.channel import Channel
+from node.features.pooling.exec.depot import Depot
 from node.features.pooling.exec.experience import Experience
 from node.features.pooling.exec.sweeps import Sweeps
 from node.features.pooling.functions.line import serve_packs
@@ -116,6 +119,7 @@ class CommandPurchases:
         self._buyer = node.services[Buyer]
         self._purchases = node.services[Purchases]
         self._experience = node.services[Experience]
+        self._depot = node.services[Depot]
         self._asked_at: dict[bytes, float] = {}
         self._nursery: trio.Nursery | None = None
 
@@ -145,9 +149,9 @@ class CommandPurchases:
             outcome = _decode_outcome(receipt.pieces if receipt else [])
         except Problem as problem:
             outcome = Outcome(failure=problem.detail, is_lost=problem.type == "seller-failed")
-        if (job := self._jobs.find(run.job)) is not None:
+        if (job := self._jobs.find(run.job)) is not None and not _has_moved(job, run.id, outcome):
             self._experience.note_outcome(job, run.seller, outcome, run.paid)
-            self._record_outcome(job, run.seller, outcome)
+            self._record_outcome(job, run.seller, run.id, outcome)
         self._buyer.runs.finish(run, 0)  # only now, since this lets the seller release the run
         with suppress(OSError):  # the store's warning reports it
             await self._node.services[RunStore].flush()  # the seller soon forgets the outcome
@@ -157,6 +161,8 @@ class CommandPurchases:
         asker = ASKER.get()
         cache = asker.grant.id + 1 if asker else 0
         if not purchase.id:
+            if purchase.data.startswith(DEPOT_PREFIX):
+                return [await self._depot.take_deposit(purchase.data.removeprefix(DEPOT_PREFIX))]
             if asker is not None:
                 purchase.data = _confine_request(purchase.data, cache)
             return [await self.forward_request(purchase.seller, job, purchase.data)]
@@ -172,8 +178,10 @@ class CommandPurchases:
                 await self._check_and_record_order(purchase, job)
             pieces = await self._purchases.buy(purchase)
         except Problem as problem:
-            if problem.type != "cancelled":
-                self._record_outcome(job, purchase.seller, Outcome(failure=problem.detail))
+            may_go_elsewhere = job.is_moving and purchase.bought is None
+            if problem.type != "cancelled" and not may_go_elsewhere:
+                failed = Outcome(failure=problem.detail)
+                self._record_outcome(job, purchase.seller, purchase.id, failed)
             raise
         except trio.Cancelled:
             if not (purchase.is_kept or self._buyer.runs.is_stopping):
@@ -181,15 +189,17 @@ class CommandPurchases:
                 if not report.closed:  # else `exec` has reported a failure
                     job.interrupted_s = time.monotonic()
                 failure = report.reason or "it was interrupted"
-                self._record_outcome(job, purchase.seller, Outcome(failure=failure))
+                self._record_outcome(job, purchase.seller, purchase.id, Outcome(failure=failure))
             raise
         outcome = _decode_outcome(pieces)
         self._experience.note_outcome(job, purchase.seller, outcome, purchase.read_bill()[0])
-        # A withdrawn command has an empty tally. It goes to another seller, so its job stays open.
-        has_moved = job.record.command is not None and outcome.tally == Tally()
-        if not has_moved:
-            self._record_outcome(job, purchase.seller, outcome)
+        if not _has_moved(job, purchase.id, outcome):
+            self._record_outcome(job, purchase.seller, purchase.id, outcome)
         return pieces
+
+    def give_up(self, job: Job, problem: Problem) -> None:
+        """End a single command that has left its seller's queue, and cannot be bought again."""
+        self._record_outcome(job, b"", b"", Outcome(failure=problem.detail))
 
     def finish(self, purchase: Purchase, output_bytes: int | None) -> None:
         self._purchases.finish(purchase, output_bytes)
@@ -215,7 +225,8 @@ class CommandPurchases:
             if order.rate > bids.compute_rate_max():
                 raise Problem("too-dear", "the order's rate is far above the usual", status=403)
             purchase.rates = Rates(0, 0, raise_rate(order.rate, order.bid))
-        if not (order.is_one_of_many or order.gpus != 0 or head.memory_bytes):  # bids are on cores
+        # Bids are on cores, and say nothing about the wait for another job.
+        if not (order.is_one_of_many or order.gpus != 0 or head.memory_bytes or order.follows):
             cores = 1 if order.borrows else head.cores
             self._experience.expect_start(job, records[purchase.seller], cores)
         if not order.is_one_of_many:
@@ -227,14 +238,14 @@ class CommandPurchases:
             job.run_state = RunState.RECEIVING
             self._jobs.save(job)
 
-    def _record_outcome(self, job: Job, seller: bytes, outcome: Outcome) -> None:
+    def _record_outcome(self, job: Job, seller: bytes, sale: bytes, outcome: Outcome) -> None:
         record = job.record
         if outcome.exit_code is not None:
             calls = outcome.tally.done + outcome.tally.failed if outcome.tally else 1
             calls = min(calls, record.order.total or 1)
             self._jobs.note_direct(job, compute_peer_id(seller), calls)
         if record.command is None:
-            self._node.services[Sweeps].note_outcome(record.id, seller, outcome)
+            self._node.services[Sweeps].note_outcome(record.id, sale, outcome)
             return
         is_done = outcome.exit_code == 0
         if not is_done and has_owner_ended(job, outcome.exit_code, time.monotonic()):
@@ -274,9 +285,23 @@ class CommandPurchases:
 
     async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
         self._note_request(job, request)
+        if (collected := await self._depot.answer(job.record.id, request)) is not None:
+            return collected
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
-        return await self._node.services[Channel].ask(seller, job.record.id, request)
+        ask = partial(self._node.services[Channel].ask, seller, job.record.id, request)
+        if not self._is_release_of_collected(job, request):
+            return await ask()
+        with trio.move_on_after(_LOG_TIMEOUT_SECONDS), suppress(Problem):
+            return await ask()
+        return messages.encode(Done())  # its seller is off, and deletes the run in two weeks
+
+    def _is_release_of_collected(self, job: Job, request: bytes) -> bool:
+        runs = self._depot.collected.get(job.record.id)
+        if runs and len(request) <= _NOTED_REQUEST_BYTES_MAX:
+            with suppress(InvalidBytes):  # it is another request
+                return messages.decode(request, Fetched).run in runs
+        return False
 
     async def read_log(self, prefix: str) -> CommandLog:
         """Fetch the output of a job's command from its seller. Raises Problem."""
@@ -296,6 +321,12 @@ class CommandPurchases:
         return CommandLog(
             TerminalFilter(is_plain=True).feed(output), replace_unprintable(progress.phase)
         )
+
+
+def _has_moved(job: Job, run: bytes, outcome: Outcome) -> bool:
+    """Whether a single command has left this run for another seller, so that its job stays open."""
+    command = job.record.command
+    return command is not None and (outcome.is_withdrawal or command.run != run.hex())
 
 
 def _confine_request(data: bytes, cache: int) -> bytes:

@@ -5,10 +5,15 @@ from node.feature import Feature, Socket
 from node.features.pooling.exec import routes
 from node.features.pooling.exec.bids import Bids
 from node.features.pooling.exec.buying import CommandPurchases, serve_line
+from node.features.pooling.exec.chains import Chains
 from node.features.pooling.exec.channel import Channel
+from node.features.pooling.exec.collecting import Collector
+from node.features.pooling.exec.depot import Depot
 from node.features.pooling.exec.experience import Experience
+from node.features.pooling.exec.following import Followers
 from node.features.pooling.exec.handlers import CommandHandlers
 from node.features.pooling.exec.inspecting import Inspector
+from node.features.pooling.exec.moving import Mover
 from node.features.pooling.exec.ordering import CommandOrders
 from node.features.pooling.exec.queues import QueueViews
 from node.features.pooling.exec.results import CommandResults
@@ -27,12 +32,17 @@ FEATURE = Feature(
         ContainerRights,
         CommandRunner,
         CommandSales,
+        Followers,
         CommandServer,
         Experience,
         Bids,
         Sweeps,
+        Depot,
         CommandPurchases,
         CommandOrders,
+        Collector,
+        Chains,
+        Mover,
         CommandResults,
         Inspector,
         QueueViews,

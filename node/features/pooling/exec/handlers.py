@@ -5,19 +5,24 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from econode.schemas.commands import ON_CHARS_MAX, SweepPlan, SweepReceipt
+from econode.schemas.commands import ON_CHARS_MAX
+from econode.schemas.starts import StartPlan, StartShown
+from econode.schemas.sweeps import SweepPlan, SweepReceipt, SweepTurn
 from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.pooling.exec import routes
 from node.features.pooling.exec.bids import Bids, Wish
 from node.features.pooling.exec.buying import CommandPurchases
+from node.features.pooling.exec.chains import Chains
 from node.features.pooling.exec.inspecting import Inspector
+from node.features.pooling.exec.moving import Mover
 from node.features.pooling.exec.ordering import CommandOrders
 from node.features.pooling.exec.queues import QueueViews
 from node.features.pooling.exec.results import CommandResults
 from node.features.pooling.exec.schemas import CommandOrder
 from node.features.pooling.exec.sweeps import Sweeps
+from node.features.tasks.jobs.service import Jobs
 from node.routes.route import BYTES
 from node.schemas.peer_ids import read_peer_id
 
@@ -42,6 +47,9 @@ _Path = Annotated[
     str | None, Query(min_length=1, max_length=3_000, description="The only file or folder to get.")
 ]
 _Prices = Annotated[bool, Query(description="Add each machine's price and load over time.")]
+_First = Annotated[
+    int | None, Query(ge=0, le=1 << 50, description="List the inputs from this index on.")
+]
 _Local = Annotated[bool, Query(description="Ask no partner.")]
 
 
@@ -109,9 +117,26 @@ class CommandHandlers(Handlers):
         return answer(await self._node.services[CommandPurchases].cover(prefix.lower()))
 
     @handles(routes.SWEEP)
-    async def _show_sweep(self, prefix: Prefix) -> Response:
-        """List the seller and the run of each input of a detached `exec --each`."""
-        return answer(self._node.services[Sweeps].show(prefix.lower()))
+    async def _show_sweep(self, prefix: Prefix, first: _First = None) -> Response:
+        """Show where the inputs of an `exec --each` are, and how each has ended."""
+        return answer(self._node.services[Sweeps].show(prefix.lower(), first))
+
+    @handles(routes.SWEEP_TURN)
+    async def _take_turn(self, prefix: Prefix, request: Request) -> Response:
+        """Report the progress of an attended `exec --each`, and get the next runs to start."""
+        turn = parse(await request.body(), SweepTurn)
+        return answer(await self._node.services[Sweeps].take_turn(prefix.lower(), turn))
+
+    @handles(routes.PLAN_START)
+    async def _plan_start(self, prefix: Prefix, request: Request) -> Response:
+        """Say which jobs a detached job follows, or to which sellers it may move while it waits."""
+        plan = parse(await request.body(), StartPlan)
+        job = self._node.services[Jobs].get_own(prefix.lower())
+        if plan.chain is not None:
+            is_alone = await self._node.services[Chains].accept(job, plan.chain)
+            return answer(StartShown(needs_node=not is_alone))
+        await self._node.services[Mover].accept(job, plan.spares)
+        return answer(StartShown(needs_node=False))
 
     @handles(routes.BEGIN_SWEEP)
     async def _begin_sweep(self, prefix: Prefix, request: Request) -> Response:

@@ -14,8 +14,9 @@ from econode.exec import award, transfer
 from econode.exec.auction import find_obstacle, make_offer
 from econode.exec.checking import explain_no_seller
 from econode.exec.environment import read_target
-from econode.exec.remote import OFFSET_PAST_LOG_END, encode_purchase
+from econode.exec.remote import encode_purchase
 from econode.formats.commands.messages import (
+    OFFSET_PAST_LOG_END,
     WARE,
     Done,
     Order,
@@ -128,7 +129,7 @@ class CommandOrders:
         run = secrets.token_bytes(16)
         attempt = job.record.order.run
         purchase = Purchase(attempt, WARE, seller.key, data, 0, run, limit_ms, is_kept=True)
-        await self._buy_detached(purchase, seller)
+        await self.buy_detached(purchase, seller)
 
     async def _choose_seller(
         self, order: CommandOrder, job: Job
@@ -176,7 +177,7 @@ class CommandOrders:
         except Error as error:
             raise Problem(error.type, error.detail, remedy=error.remedy) from None
 
-    async def _buy_detached(self, purchase: Purchase, seller: AskedSeller) -> None:
+    async def buy_detached(self, purchase: Purchase, seller: AskedSeller) -> None:
         """Attend a purchase until its seller has it. `CommandPurchases` then waits for its end."""
 
         async def await_arrival() -> None:

@@ -8,11 +8,12 @@ from typing import Literal
 import trio
 
 from econode.exec import transfer
-from econode.exec.remote import BILLING_TIMEOUT_SECONDS, OFFSET_PAST_LOG_END
+from econode.exec.remote import BILLING_TIMEOUT_SECONDS
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
 from econode.formats.commands.messages import (
     LOG_HEAD,
+    OFFSET_PAST_LOG_END,
     STDERR,
     STDOUT,
     Collect,

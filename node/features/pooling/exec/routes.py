@@ -7,11 +7,10 @@ from econode.schemas.commands import (
     JobCover,
     MachineQueue,
     Queues,
-    SweepPlan,
-    SweepReceipt,
-    SweepShown,
 )
 from econode.schemas.jobs import JobShown
+from econode.schemas.starts import StartPlan, StartShown
+from econode.schemas.sweeps import SweepDuties, SweepPlan, SweepReceipt, SweepShown, SweepTurn
 from node.features.pooling.exec.schemas import CommandChanges, CommandOrder, CommandOutput
 from node.routes.route import Route
 
@@ -44,6 +43,7 @@ BEGIN_SWEEP = Route(
     replay="never",
     body=SweepPlan,
     body_bytes_max=64 << 20,
+    problems=(507,),
 )
 SWEEP_RECEIPT = Route(
     "PUT",
@@ -53,6 +53,28 @@ SWEEP_RECEIPT = Route(
     repeat="harmless",
     replay="never",
     body=SweepReceipt,
+)
+SWEEP_TURN = Route(
+    "PUT",
+    "/v1/jobs/{prefix}/sweep/turn",
+    SweepDuties,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=SweepTurn,
+    body_bytes_max=16 << 20,
+    problems=(507,),
+)
+PLAN_START = Route(
+    "PUT",
+    "/v1/jobs/{prefix}/start",
+    StartShown,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=StartPlan,
+    body_bytes_max=128 << 20,
+    problems=(409, 507),
 )
 QUEUES = Route("GET", "/v1/queue", Queues, right="read")
 DRAIN = Route(

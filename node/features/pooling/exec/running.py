@@ -120,10 +120,20 @@ class CommandRunner:
             if order.has_terminal and not find_setsid():
                 return Outcome(failure="it lacks the program setsid, which a terminal needs")
             attempt.time_limit_s = min(order.time_limit_s or inf, self.time_limit_s or inf)
+            attempt.is_own_time_limit = attempt.time_limit_s == order.time_limit_s
             return await self._prepare_and_run(sale, attempt, order)
-        except (RunFailed, InvalidBytes) as error:
+        except InvalidBytes as error:
             return _make_failure(str(getattr(error, "detail", error)))
+        except RunFailed as failed:
+            # The memory that one input needs says nothing about the next.
+            is_memory = failed.reason == "memory"
+            attempt.has_fault = not is_memory
+            has_met_limit = is_memory and bool(sale.record.needs.memory_bytes)
+            return msgspec.structs.replace(
+                _make_failure(failed.detail), has_met_limit=has_met_limit
+            )
         except OSError as error:
+            attempt.has_fault = True
             return _make_failure(
                 f"the seller cannot run it: {error.strerror}", error.errno in _MACHINE_FAULTS
             )
@@ -149,10 +159,7 @@ class CommandRunner:
         data = await self._store.read(("member", run.buyer, run.id))
         member: Member = messages.decode(data, Member)
         return msgspec.structs.replace(
-            order,
-            argv=member.argv,
-            variables=order.variables | member.variables,
-            manifests=run.record.manifests,
+            order, argv=member.argv, variables=order.variables | member.variables
         )
 
     async def _prepare_and_run(self, sale: Sale, attempt: Attempt, order: Order) -> Outcome:
@@ -173,6 +180,8 @@ class CommandRunner:
             shared = await workspace.write_files()
             async with workspace.lend_surroundings() as writable:
                 free_bytes = await self._storage.clear_for_outputs(space)
+                if not free_bytes:
+                    raise OSError(0, "its disk, or the part of it for commands, is full")
                 await attempt.turn.wait_until_thawed()
                 spec = self._make_spec(sale, attempt, order, environment.add_tools(tools), shared)
                 disk_bytes = free_bytes // 2  # results are stored once more
@@ -244,7 +253,8 @@ class CommandRunner:
     async def _run_container(self, attempt: Attempt, order: Order, spec: Spec) -> Outcome:
         run = attempt.run
         turn = attempt.turn
-        outcome = Outcome()
+        exit_code = None
+        failure = None
         with ExitStack() as cleanup:
             streams = Streams(run, order, spec.disk_bytes, cleanup)
             cleanup.callback(streams.drain)
@@ -259,11 +269,15 @@ class CommandRunner:
                     nursery.start_soon(_name_first_port, run, container)
                 with streams.scope, attempt.control(container):
                     try:
-                        outcome = Outcome(await container.wait(turn.read_clock_s))
-                    except RunFailed as failed:
-                        outcome = _make_failure(failed.detail)
+                        exit_code = await container.wait(turn.read_clock_s)
+                    except RunFailed as failed:  # the nursery would wrap it
+                        failure = failed
                 nursery.cancel_scope.cancel()
-        return Outcome(failure=streams.failure) if streams.failure else outcome
+        if streams.failure:
+            raise RunFailed("output", streams.failure)
+        if failure is not None:
+            raise failure
+        return Outcome(exit_code)
 
 
 def _is_interactive(order: Order) -> bool:

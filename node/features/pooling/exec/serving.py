@@ -5,7 +5,6 @@ import os
 import platform
 import signal
 from contextlib import suppress
-from itertools import compress
 
 import trio
 from msgspec.structs import replace
@@ -26,7 +25,7 @@ from econode.formats.commands.messages import (
     Get,
     Input,
     Interrupt,
-    Lacking,
+    Leftovers,
     Offer,
     Poll,
     Probe,
@@ -34,12 +33,17 @@ from econode.formats.commands.messages import (
     Refusal,
     Request,
     Response,
+    RunStatus,
+    Surveyed,
 )
 from econode.formats.commands.queue_messages import (
     Add,
+    Follow,
     Inspect,
     Inspection,
     ListQueue,
+    SetPause,
+    Survey,
     Withdraw,
     Withdrawn,
 )
@@ -50,6 +54,7 @@ from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
 from node.features.calls.calls.wares import Wares
 from node.features.pooling.exec.channel import Channel
+from node.features.pooling.exec.following import Followers
 from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.storage import CommandStorage, Space
@@ -57,6 +62,7 @@ from node.features.pooling.exec.ware import CommandSales
 from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.pricing import Pricing
 from node.features.pooling.runs.selling import Sales
+from node.features.pooling.runs.store import RunStore
 from node.features.pooling.runs.streams import RunStreams
 from node.place import NodeContext
 
@@ -67,6 +73,7 @@ the request may overtake them."""
 _PAYMENT_POLL_SECONDS = 0.05
 _INPUT_WAIT_SECONDS = 6 * _LONG_POLL_SECONDS
 _OFFERS_KEPT = 64
+_SURVEYED_CHARS_MAX = 300
 _UNPAID = "the command's time has not been paid for"
 _to_thread = trio.to_thread.run_sync
 
@@ -89,11 +96,13 @@ class CommandServer:
                 response = await self._handle_upload(buyer, request)
             elif isinstance(request, Forget):
                 response = await self._forget(buyer, request)
-            elif isinstance(request, Add | Withdraw | ListQueue):
+            elif isinstance(request, Add | Withdraw | ListQueue | SetPause | Follow):
                 response = await self._handle_queue_request(buyer, job, request)
             elif isinstance(request, Inspect):
                 run = self._sales.find_run(buyer, job, request.run)
                 response = Inspection(run.state, run.record.usage) if run else Inspection()
+            elif isinstance(request, Survey):
+                response = await self._survey(buyer, job, request)
             elif isinstance(request, Get):
                 return await self._handle_download(buyer, request)
             else:
@@ -123,7 +132,9 @@ class CommandServer:
                 return Done()
             manifest.check_size(request.manifest)
             space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
-            lacking, size = await _to_thread(_list_lacking, space, request.manifest)
+            lacking, size = await _to_thread(
+                space.store.list_lacking, request.manifest, space.read_manifest
+            )
             needed_bytes = 2 * size  # stored, and then copied for the run
             await self._storage.ensure_free_bytes(space, needed_bytes)
             return lacking
@@ -148,6 +159,8 @@ class CommandServer:
             has_gpu=target.has_gpu,
             channels=target.channels,
             lacking=target.lacking,
+            has_folders=bool(grants.folders),
+            has_network=grants.has_network,
         )
 
     async def _find_obstacle(self, probe: Probe) -> str:
@@ -174,7 +187,7 @@ class CommandServer:
     # --- commands ---------------------------------------------------------------------------------
 
     async def _handle_queue_request(
-        self, buyer: bytes, job: bytes, request: Add | Withdraw | ListQueue
+        self, buyer: bytes, job: bytes, request: Add | Withdraw | ListQueue | SetPause | Follow
     ) -> Response:
         if isinstance(request, Withdraw):
             return Withdrawn(tuple(await self._sales.withdraw(buyer, job, request.runs)))
@@ -190,8 +203,23 @@ class CommandServer:
                 await self._sales.arrival.wait()
         if sale is None or sale.record.job != job:
             return Done(is_taken=False)
-        await self._node.services[CommandSales].add_members(sale, request)
+        match request:
+            case Follow():
+                return await self._node.services[Followers].handle(sale, request)
+            case SetPause():
+                sale.set_pause(request.seconds)
+            case Add():
+                await self._node.services[CommandSales].add_members(sale, request)
         return Done()
+
+    async def _survey(self, buyer: bytes, job: bytes, request: Survey) -> Surveyed:
+        await self._channel.wait_for_send_capacity(buyer)
+        runs = [self._sales.find_run(buyer, job, id_) for id_ in request.runs]
+        statuses = tuple(_describe_status(run) if run else RunStatus() for run in runs)
+        # The buyer may start a run elsewhere on this word, so no crash may take the word back.
+        if any(x.outcome and x.outcome.is_machines_failure for x in statuses):
+            await self._node.services[RunStore].flush()
+        return Surveyed(statuses)
 
     async def _handle_command_request(
         self,
@@ -256,9 +284,7 @@ class CommandServer:
         if not command.is_paid():
             return Progress(True, _UNPAID, is_withheld=True)
         log, is_last = command.read_log(offset)
-        outcome = command.record.outcome if is_last and command.state.is_over else None
-        if outcome is not None:
-            outcome = replace(outcome, leftovers=command.record.leftovers)
+        outcome = command.describe_outcome() if is_last else None
         chunks = []
         if poll.wants_chunks and outcome is not None and outcome.changes:
             space = self._storage.open_space(buyer)
@@ -287,6 +313,16 @@ class CommandServer:
         return Done()
 
 
+def _describe_status(run: HostedRun) -> RunStatus:
+    outcome = run.describe_outcome()
+    if outcome is None or not run.is_paid():
+        return RunStatus(run.state)
+    failure = outcome.failure[:_SURVEYED_CHARS_MAX]
+    return RunStatus(
+        run.state, replace(outcome, failure=failure, changes=None, leftovers=Leftovers())
+    )
+
+
 def _store(space: Space, chunks: list[bytes]) -> None:
     space.store.put({make_key(chunk): chunk for chunk in chunks})
 
@@ -297,14 +333,3 @@ def _read_if_small(space: Space, recipe: bytes) -> list[bytes]:
         return []
     file_keys = manifest.list_keys(space.store.read_manifest(recipe))
     return space.store.get(choose_enclosed(split_keys(recipe), file_keys))
-
-
-def _list_lacking(space: Space, recipe: bytes) -> tuple[Lacking, int]:
-    """The missing chunks, and their size: the manifest's until it is complete, then the files'."""
-    keys = list(dict.fromkeys(split_keys(recipe)))
-    flags = space.store.flag_lacking(keys)
-    if has_manifest := not any(flags):
-        keys = manifest.list_keys(space.read_manifest(recipe))
-        flags = space.store.flag_lacking(keys)
-        space.store.note_use(recipe)
-    return Lacking(has_manifest, flags), count_bytes(b"".join(compress(keys, flags)))

@@ -8,8 +8,9 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from math import inf
 from pathlib import Path
 
@@ -25,8 +26,7 @@ from econode.formats.commands.states import RunState
 from node.containers.spec import get_container_uid_gid
 from node.features.calls.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.pooling.exec.caches import HomeCaches
-from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.records import is_withdrawal
+from node.features.pooling.runs.hosted import BuyerRuns, HostedRun
 from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks
@@ -35,6 +35,7 @@ from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
+from protocols.runs.chains import lay_over
 
 COMMANDS_MAX = 2 * WAITING_MAX
 """The most commands that are kept for one buyer."""
@@ -48,8 +49,11 @@ _to_thread = trio.to_thread.run_sync
 class Space:
     """One buyer's files. `lock` makes its requests that use much disk or memory take turns."""
 
-    def __init__(self, folder: Path, commands: dict[bytes, HostedRun]) -> None:
+    def __init__(
+        self, folder: Path, commands: BuyerRuns, list_awaited: Callable[[], set[bytes]] = set
+    ) -> None:
         self.folder = folder
+        self._list_awaited = list_awaited
         for name in ("runs", "checkouts", "shared", "caches"):
             (folder / name).mkdir(parents=True, exist_ok=True)
         self.store = ChunkStore(folder / "chunks.sqlite3")
@@ -89,11 +93,9 @@ class Space:
 
     def count_bytes(self) -> int:
         checkouts = [checkout for _, checkout in self.idle_checkouts]
-        checkouts += [command.checkout for command in self.commands.values() if command.checkout]
+        checkouts += [x.checkout for x in list(self.commands.with_checkout) if x.checkout]
         checkouts += self.included.values()
-        streams = sum(
-            x.log_bytes + x.input_bytes + x.record.order_bytes for x in self.commands.values()
-        )
+        streams = self.commands.stream_bytes
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
         return self.store.count_bytes() + self.caches.count_bytes() + copies + streams
 
@@ -107,16 +109,21 @@ class Space:
                 self._cached_manifest = recipe, entries
         return entries
 
-    def read_entries(self, manifests: Sequence[bytes]) -> Entries:
-        """Blocks. Raises OSError or InvalidBytes."""
+    def read_entries(self, manifests: Sequence[bytes], inherited: bytes = b"") -> Entries:
+        """The union of the manifests, after the `inherited` changes. Blocks.
+
+        Raises OSError or InvalidBytes.
+        """
         cached_manifests, entries = self._cached_tree
-        if cached_manifests == tuple(manifests):
+        if cached_manifests == (*manifests, inherited):
             return entries
         entries = {
             entry.path: entry for recipe in manifests for entry in self.read_manifest(recipe)
         }
+        if inherited:
+            entries = lay_over(entries, self.store.read_manifest(inherited))
         check_tree(entries)
-        self._cached_tree = tuple(manifests), entries
+        self._cached_tree = (*manifests, inherited), entries
         return entries
 
     def tidy_after(self, command: HostedRun) -> None:
@@ -176,16 +183,19 @@ class Space:
 
     async def drop_commands(self, *, fetched_too: bool) -> None:
         oldest_ms = read_clock_ms() - STORED_RETENTION_MS
+        awaited = self._list_awaited()
         for id_, command in list(self.commands.items()):
+            if command.record.job in awaited:
+                continue
             is_old = command.record.ended_ms < oldest_ms and command.call is None
             # A buyer that has crashed asks again whether a run was withdrawn.
-            may_be_asked = command.call is not None and is_withdrawal(command.record.outcome)
+            may_be_asked = command.call is not None and command.is_withdrawn
             is_fetched = command.state is RunState.RELEASED and not may_be_asked
             if command.state.is_over and (is_old or (fetched_too and is_fetched)):
                 await self._drop_command(id_)
 
     async def _drop_command(self, id_: bytes) -> None:
-        if command := self.commands.pop(id_, None):
+        if command := self.commands.remove(id_):
             command.delete_record()
             await _to_thread(folders.remove, command.folder)
             if command.checkout is not None:
@@ -291,9 +301,9 @@ class CommandStorage:
     def open_space(self, buyer: bytes) -> Space:
         if buyer not in self.spaces:
             self._folder.mkdir(mode=0o700, exist_ok=True)
-            self.spaces[buyer] = Space(
-                self._folder / buyer.hex(), self._node.services[Sales].runs[buyer]
-            )
+            sales = self._node.services[Sales]
+            list_awaited = partial(sales.list_awaited_jobs, buyer)
+            self.spaces[buyer] = Space(self._folder / buyer.hex(), sales.runs[buyer], list_awaited)
         self.spaces[buyer].last_used_at = time.time()
         return self.spaces[buyer]
 
@@ -348,7 +358,7 @@ class CommandStorage:
             if (checkout := command.checkout) is None or not record.checkout:
                 return b""
             is_over = record.outcome is not None
-            base = await _to_thread(space.read_entries, record.manifests)
+            base = await _to_thread(space.read_entries, record.manifests, record.inherited)
             free_bytes = await self.clear_for_outputs(space) + checkout.size
             try:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
@@ -380,5 +390,5 @@ class CommandStorage:
         await self._node.services[RunStore].flush()  # before another command gets the folder
         space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
-        running = sum(other.container is not None for other in space.commands.values())
+        running = sum(other.container is not None for other in list(space.commands.with_checkout))
         await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))

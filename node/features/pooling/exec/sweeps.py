@@ -1,173 +1,52 @@
-"""Looks after this account's detached sweeps: hands out their inputs, moves and counts them.
+"""Stores this account's sweeps, gives each a `Shepherd`, and reports them as jobs."""
 
-Each step is stored before its request is sent, and repeated until the seller answers. So after a
-crash no input is lost, and none starts twice. `protocols.runs.sweeps` has the rules.
-"""
-
+from collections.abc import Iterator
 from contextlib import suppress
-from math import inf
+from functools import partial
 
 import msgspec
 import trio
 from msgspec.structs import replace
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import Done, Lacking, Offer, Outcome, Poll, Progress, Refusal
-from econode.formats.commands.queue_messages import (
-    MEMBERS_AT_ONCE,
-    Add,
-    ListQueue,
-    Member,
-    QueueListing,
-    Withdraw,
-    Withdrawn,
-)
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import MEMBERS_AT_ONCE
 from econode.formats.commands.states import RunState
-from econode.schemas.commands import SweepInput, SweepPart, SweepPlan, SweepShown
 from econode.schemas.jobs import REASON_CHARS_MAX
+from econode.schemas.sweeps import (
+    SWEEP_INPUTS_MAX,
+    InputShown,
+    InputState,
+    SweepDuties,
+    SweepPart,
+    SweepPlan,
+    SweepShown,
+    SweepTurn,
+)
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls.calls.buyer import Buyer
 from node.features.calls.calls.market import replace_unprintable
+from node.features.pooling.exec import turns
 from node.features.pooling.exec.channel import Channel
+from node.features.pooling.exec.shepherd import Shepherd
 from node.features.pooling.runs.store import RunStore
 from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.jobs.store import Job
 from node.machine.beat import await_beat
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
-from protocols.runs.sweeps import Array, SweepRecord
+from protocols.runs.sweeps import HOME, Array, Ending, SweepRecord
 
-_LISTING_SECONDS = 5.0
 _REPLY_SECONDS = 60.0
-_REST_SECONDS = 20.0
-"""For this long no input moves to a seller that had free cores, but could not use them."""
 _BATCH_BYTES = messages.MESSAGE_BYTES_MAX // 2
-
-
-class Shepherd:
-    """Takes one sweep to its end, by a `step` about every second."""
-
-    def __init__(self, sweep: SweepRecord, store: RunStore, channel: Channel) -> None:
-        self._sweep = sweep
-        self._store = store
-        self._channel = channel
-        self._rests_until: dict[Array, float] = {}
-
-    async def step(self) -> None:
-        """Raises OSError."""
-        await self._settle()
-        live = [array for array in self._sweep.arrays if not array.has_ended]
-        free_cores: dict[Array, int] = {}
-        async with trio.open_nursery() as nursery:
-            for array in live:
-                nursery.start_soon(self._read_queue, array, free_cores)
-        for target in free_cores:
-            if await self._begin_move(target, free_cores):
-                await self._settle()
-                return
-        if all(array.is_settled for array in live):
-            sources = [array for array in live if self._sweep.list_movable(array)]
-            if not sources or len(live) == 1:
-                for array in free_cores:
-                    await self._close(array)
-
-    async def _ask(self, array: Array, request: messages.Request) -> messages.Response | None:
-        response: messages.Response | None = None
-        with trio.move_on_after(_REPLY_SECONDS), suppress(Problem, InvalidBytes):
-            data = await self._channel.ask(array.seller, self._sweep.job, messages.encode(request))
-            response = messages.decode(data, messages.Response)
-        return response
-
-    async def _save(self) -> None:
-        self._store.put(("sweep", b"", self._sweep.job), self._sweep)
-        await self._store.flush()
-
-    async def _read_queue(self, array: Array, free_cores: dict[Array, int]) -> None:
-        listing = None
-        with trio.move_on_after(_LISTING_SECONDS):
-            listing = await self._ask(array, ListQueue(is_own_only=True))
-        if isinstance(listing, QueueListing) and not array.has_ended:
-            for entry in listing.entries:
-                if entry.job == self._sweep.job:
-                    array.tally = entry.tally
-                    free_cores[array] = listing.free_cores
-
-    async def _begin_move(self, target: Array, free_cores: dict[Array, int]) -> bool:
-        sweep = self._sweep
-        if trio.current_time() < self._rests_until.get(target, -inf):
-            return False
-        if (move := sweep.plan_move(target, free_cores[target], free_cores)) is None:
-            return False
-        if not await self._has_files(target):
-            self._rests_until[target] = trio.current_time() + _REST_SECONDS
-            return False
-        source, inputs = move
-        source.leaving = inputs
-        source.target = sweep.arrays.index(target)
-        if free_cores[source] >= sweep.cores:
-            self._rests_until[source] = trio.current_time() + _REST_SECONDS
-        return True
-
-    async def _has_files(self, array: Array) -> bool:
-        """Whether a seller takes commands now, and has not evicted the sweep's files."""
-        for recipe in array.manifests:
-            lacking = await self._ask(array, Offer(recipe))
-            if not isinstance(lacking, Lacking) or any(lacking.flags):
-                return False
-        return True
-
-    async def _settle(self) -> None:
-        """Finish the withdrawals and the hand-overs that have begun."""
-        sweep = self._sweep
-        for array in sweep.arrays:
-            if array.leaving:
-                await self._save()
-                request = Withdraw(tuple(map(sweep.compute_run_id, array.leaving)))
-                if isinstance(response := await self._ask(array, request), Withdrawn):
-                    sweep.note_withdrawn(array, set(response.runs))
-        for array in sweep.arrays:
-            if array.unsent and not array.has_ended:
-                await self._send_inputs(array)
-
-    async def _send_inputs(self, array: Array) -> None:
-        sweep = self._sweep
-        await self._save()
-        data = await self._store.read(("inputs", b"", sweep.job))
-        inputs = msgspec.msgpack.decode(data, type=list[SweepInput])
-        while array.unsent:
-            members = tuple(
-                _make_member(sweep.compute_run_id(index), inputs[index])
-                for index in array.unsent[0]
-            )
-            is_last = len(sweep.arrays) == len(array.unsent) == 1
-            response = await self._ask(array, Add(array.sale, members, is_last))
-            if isinstance(response, Refusal):
-                # The seller may have taken an earlier request, whose response was lost.
-                progress = await self._ask(array, Poll(members[0].run, None))
-                if not isinstance(progress, Progress):
-                    return
-                if not progress.is_known:
-                    sweep.reason = response.detail
-                    sweep.note_refused(array)
-                    await self._save()
-                    return
-            elif not (isinstance(response, Done) and response.is_taken):
-                return
-            del array.unsent[0]
-            array.tally = replace(array.tally, waiting=array.tally.waiting + len(members))
-            await self._save()
-
-    async def _close(self, array: Array) -> None:
-        # An idle array that is still listed has missed the request, or lost it in a crash.
-        if not (array.is_closed and (array.tally.waiting or array.tally.started)):
-            array.is_closed = True
-            await self._save()
-            await self._ask(array, Add(array.sale, (), is_last=True))
-
-
-def _make_member(run: bytes, given: SweepInput) -> Member:
-    return Member(run, given.argv, dict(given.variables), given.manifest)
+_PAGE_INPUTS = 250
+_EAGER_SECONDS = 3.0
+_EAGER_STEP_SECONDS = 0.05
+"""An attended sweep is stepped quickly for a while after an input has gone to or left a seller."""
+_SLOW_STEP_SECONDS = 10.0
 
 
 class Sweeps:
@@ -177,127 +56,295 @@ class Sweeps:
         self._node = node
         self._jobs = node.services[Jobs]
         self._store = node.services[RunStore]
-        self._sweeps: dict[bytes, SweepRecord] = {}
+        self._shepherds: dict[bytes, Shepherd] = {}
+        self._pages: dict[bytes, dict[int, dict[int, Ending]]] = {}
+        """The endings of attended sweeps, by job and page. Only a changed page is written."""
+        self._eager_until: dict[Array, float] = {}
+        self._wake_ups: dict[Array, trio.Event] = {}
         self._nursery: trio.Nursery | None = None
 
     async def load(self) -> None:
         for _, job, sweep in await self._store.read_all("sweep", SweepRecord):
-            self._sweeps[job] = sweep
+            self._update_job(self._register(sweep))
+            self._pages[job] = {}
+        for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
+            self._pages.setdefault(job, {})[int(number)] = page
+
+    def _register(self, sweep: SweepRecord) -> Shepherd:
+        shepherd = Shepherd(
+            sweep, self._store, partial(self._ask, sweep.job), lambda: read_clock_ms() / 1_000
+        )
+        self._shepherds[sweep.job] = shepherd
+        return shepherd
+
+    def find(self, job: bytes) -> SweepRecord | None:
+        return shepherd.sweep if (shepherd := self._shepherds.get(job)) else None
+
+    def list_unfetched(self) -> list[SweepRecord]:
+        sweeps = (shepherd.sweep for shepherd in self._shepherds.values())
+        return [sweep for sweep in sweeps if not sweep.is_attended and sweep.delivered is None]
 
     async def run(self) -> None:
         async with trio.open_nursery() as self._nursery:
             try:
-                for sweep in self._sweeps.values():
-                    self._nursery.start_soon(self._follow, sweep)
+                for shepherd in self._shepherds.values():
+                    self._begin_tending(shepherd, shepherd.sweep.arrays)
                 await trio.sleep_forever()
             finally:
                 self._nursery = None
 
-    async def _follow(self, sweep: SweepRecord) -> None:
-        shepherd = Shepherd(sweep, self._store, self._node.services[Channel])
-        while not sweep.has_ended:
-            with suppress(OSError):  # the store's warning reports it
-                await shepherd.step()
-            self._update_job(sweep)
-            await await_beat(1.0)
-            for array in sweep.arrays:
-                run = self._node.services[Buyer].runs.find(array.sale)
-                array.has_ended |= run is None or run.is_cancelled
-        self._store.put(("inputs", b"", sweep.job), None)
-        self._update_job(sweep)
+    def _begin_tending(self, shepherd: Shepherd, arrays: list[Array]) -> None:
+        for array in arrays:
+            if self._nursery is not None and not array.is_direct:
+                self._nursery.start_soon(self._tend, shepherd, array)
 
-    def _update_job(self, sweep: SweepRecord) -> None:
+    async def _tend(self, shepherd: Shepherd, array: Array) -> None:
+        sweep = shepherd.sweep
+        while self._needs_tending(sweep, array):
+            with suppress(OSError):  # the store's warning reports it
+                await shepherd.step(array)
+            await self._follow_sale(shepherd, array)
+            self._update_job(shepherd)
+            await self._await_next_step(shepherd, array)
+        self._eager_until.pop(array, None)
+        self._wake_ups.pop(array, None)
+        if sweep.has_ended and not any(each.unsent for each in sweep.arrays):
+            self._store.put(("inputs", b"", sweep.job), None)
+
+    def _needs_tending(self, sweep: SweepRecord, array: Array) -> bool:
+        if (job := self._jobs.find(sweep.job)) is None:
+            return False
+        if sweep.is_attended and (job.record.is_cancelled or job.record.report.closed):
+            return False
+        if not array.has_ended:
+            return True
+        if sweep.is_attended:
+            return len(array.inputs) > len(array.undelivered)
+        return sweep.delivered is None and bool(sweep.list_unfinished(array))
+
+    async def _await_next_step(self, shepherd: Shepherd, array: Array) -> None:
+        sweep = shepherd.sweep
+        if not sweep.is_attended:
+            is_idle = sweep.has_ended and not shepherd.views[array].is_reachable
+            await await_beat(_SLOW_STEP_SECONDS if is_idle else 1.0)
+            return
+        await trio.sleep(_EAGER_STEP_SECONDS)
+        if trio.current_time() > self._eager_until.get(array, 0.0) and not array.leaving:
+            with trio.move_on_after(0.5):
+                await self._wake_ups.setdefault(array, trio.Event()).wait()
+        self._wake_ups.pop(array, None)
+
+    async def _follow_sale(self, shepherd: Shepherd, array: Array) -> None:
+        """Notice a sale that this node has cancelled, and cancel one that has lost its inputs."""
+        buyer = self._node.services[Buyer]
+        if array.is_abandoned and not array.has_ended:
+            with suppress(OSError):  # else a crash could leave its inputs in a cancelled sale
+                await shepherd.save()
+                buyer.runs.cancel(array.sale)
+        run = buyer.runs.find(array.sale)
+        if not array.has_ended and (run is None or run.is_cancelled):
+            array.has_ended = True
+            self._store.put(("sweep", b"", shepherd.sweep.job), shepherd.sweep)
+
+    async def _ask(
+        self, job: bytes, seller: bytes, request: messages.Request
+    ) -> messages.Response | None:
+        response: messages.Response | None = None
+        with trio.move_on_after(_REPLY_SECONDS), suppress(Problem, InvalidBytes):
+            data = await self._node.services[Channel].ask(seller, job, messages.encode(request))
+            response = messages.decode(data, messages.Response)
+        return response
+
+    # --- the job ----------------------------------------------------------------------------------
+
+    def _update_job(self, shepherd: Shepherd) -> None:
+        sweep = shepherd.sweep
         if (job := self._jobs.find(sweep.job)) is None:
             return
+        placement = shepherd.look()
+        standstills = ((x, placement.explain_standstill(x)) for x in sweep.arrays)
+        reasons = (_name_place(array, reason) for array, reason in standstills if reason)
+        job.part_reason = "; ".join(reasons)[: 4 * REASON_CHARS_MAX]
+        job.remarks = tuple(
+            f"inputs have left {_name_place(array, array.remark)}"
+            for array in sweep.arrays
+            if array.remark
+        )
+        if not sweep.is_attended:  # else the command reports
+            self._report(sweep, job)
+
+    def _report(self, sweep: SweepRecord, job: Job) -> None:
         record = job.record
         done, failed = sweep.count_results()
         skipped = max(0, (record.order.total or 0) - sweep.count)
         if record.is_cancelled:  # cancelled inputs do not count as failed
             failed = record.report.failed or 0
-        reason = sweep.reason or "an input has failed; `econode job fetch` lists them"
         report = replace(
             record.report,
             done=skipped + done,
             failed=failed,
             closed=sweep.has_ended,
-            reason=replace_unprintable(reason)[:REASON_CHARS_MAX] if failed else "",
+            reason=_explain_failures(sweep)[:REASON_CHARS_MAX] if failed else "",
         )
         if report != record.report:
             record.report = report
             self._jobs.save(job)
             self._store.put(("sweep", b"", sweep.job), sweep)
 
-    def note_outcome(self, job: bytes, seller: bytes, outcome: Outcome) -> None:
+    def note_outcome(self, job: bytes, sale: bytes, outcome: Outcome) -> None:
         """Record the end of a job's call, if that is an array."""
-        if (sweep := self._sweeps.get(job)) is None:
+        if (shepherd := self._shepherds.get(job)) is None:
             return
+        sweep = shepherd.sweep
         for array in sweep.arrays:
-            if array.seller == seller:
+            if array.sale == sale and not array.is_abandoned:
                 array.has_ended = True
                 array.tally = outcome.tally or array.tally
                 sweep.reason = outcome.failure or sweep.reason
         self._store.put(("sweep", b"", job), sweep)
-        self._update_job(sweep)
+        self._update_job(shepherd)
 
     # --- for the local API ------------------------------------------------------------------------
 
     async def begin(self, prefix: str, plan: SweepPlan) -> SweepShown:
         job = self._jobs.get_own(prefix)
         id_ = job.record.id
-        if id_ not in self._sweeps:
+        if id_ not in self._shepherds:
             self._forget_old()
-            sweep = self._sweeps[id_] = _make_record(id_, plan)
+            shepherd = self._register(_make_record(id_, plan))
             self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
-            self._store.put(("sweep", b"", id_), sweep)
             job.record.is_detached = True
             job.run_state = RunState.QUEUED
             self._jobs.save(job)
-            if self._nursery is not None:
-                self._nursery.start_soon(self._follow, sweep)
+            self._begin_tending(shepherd, shepherd.sweep.arrays)
+        await self._save(self._shepherds[id_])
         await self._jobs.flush()
+        return self.show(prefix)
+
+    async def take_turn(self, prefix: str, turn: SweepTurn) -> SweepDuties:
+        """Take an attending command's news, and say what it must do next."""
+        id_ = self._jobs.get_own(prefix).record.id
+        if id_ not in self._shepherds:
+            self._forget_old()
+            self._register(turns.make_record(id_, turn))
+        shepherd = self._shepherds[id_]
+        sweep = shepherd.sweep
+        known = len(sweep.arrays)
+        changed = turns.apply(shepherd, turn)
+        self._begin_tending(shepherd, sweep.arrays[known:])
+        self._file_endings(sweep)
+        shepherd.look().decide()
+        for array in sweep.arrays:
+            if not array.is_direct and (array in changed or array.leaving):
+                self._eager_until[array] = trio.current_time() + _EAGER_SECONDS
+                self._wake_ups.get(array, trio.Event()).set()
+        duties = turns.list_duties(shepherd)
+        await self._save(shepherd)  # before the command acts on it
+        self._update_job(shepherd)
+        return duties
+
+    def _file_endings(self, sweep: SweepRecord) -> None:
+        pages = self._pages.setdefault(sweep.job, {})
+        for index, ending in sweep.endings.items():
+            number = index // _PAGE_INPUTS
+            pages.setdefault(number, {})[index] = ending
+            self._store.put(("endings", sweep.job, b"%d" % number), pages[number])
+        sweep.endings = {}
+
+    async def _save(self, shepherd: Shepherd) -> None:
         try:
-            await self._store.flush()
+            await shepherd.save()
         except OSError as error:
             detail = f"the sweep cannot be stored: {error.strerror}"
             raise Problem(
-                "jobs-not-kept", detail, remedy="see `econode status`", status=503
+                "jobs-not-kept", detail, remedy="see `econode status`", status=507
             ) from None
-        return self.show(prefix)
 
     def _forget_old(self) -> None:
-        for id_, sweep in list(self._sweeps.items()):
-            if sweep.has_ended and self._jobs.find(id_) is None:
-                del self._sweeps[id_]
+        for id_ in list(self._shepherds):
+            if self._jobs.find(id_) is None:
+                del self._shepherds[id_]
                 self._store.put(("sweep", b"", id_), None)
+                self._store.put(("inputs", b"", id_), None)
+                for number in self._pages.pop(id_, {}):
+                    self._store.put(("endings", id_, b"%d" % number), None)
 
-    def _get(self, prefix: str) -> SweepRecord:
-        if sweep := self._sweeps.get(self._jobs.get_own(prefix).record.id):
-            return sweep
-        detail = f"this node has no record of a detached --each for job {prefix[:12]}"
+    def _get(self, prefix: str) -> Shepherd:
+        if shepherd := self._shepherds.get(self._jobs.get_own(prefix).record.id):
+            return shepherd
+        detail = f"this node has no record of an --each for job {prefix[:12]}"
         raise Problem("not-found", detail, remedy="see `econode job list`", status=404)
 
-    def show(self, prefix: str) -> SweepShown:
-        sweep = self._get(prefix)
+    def show(self, prefix: str, first: int | None = None) -> SweepShown:
+        """With `first`, it lists the inputs from that index on."""
+        sweep = self._get(prefix).sweep
         parts = []
-        moving = set[int]()
-        for array in sweep.arrays:
+        moving = set[int]() if sweep.has_ended else set(sweep.unplaced)
+        for array in () if sweep.is_attended else sweep.arrays:
             if not sweep.has_ended:
                 moving.update(array.leaving, *(() if array.has_ended else array.unsent))
             inputs = tuple(index for index in array.inputs if index not in moving)
             runs = tuple(map(sweep.compute_run_id, inputs))
             parts.append(SweepPart(compute_peer_id(array.seller), inputs, runs))
         reason = replace_unprintable(sweep.reason)
-        return SweepShown(sweep.folder, tuple(parts), tuple(sorted(moving)), reason)
+        listed = () if first is None else tuple(self._list_inputs(sweep, first))
+        return SweepShown(
+            sweep.folder, tuple(parts), tuple(sorted(moving)), reason, sweep.count, listed
+        )
+
+    def _list_inputs(self, sweep: SweepRecord, first: int) -> Iterator[InputShown]:
+        job = self._jobs.find(sweep.job)
+        is_over = job is None or job.record.report.closed or job.record.is_cancelled
+        sellers = [None if x.seller == HOME else compute_peer_id(x.seller) for x in sweep.arrays]
+        under_way: dict[int, tuple[InputState, str | None]] = {}
+        for array, seller in zip(sweep.arrays, sellers, strict=True):
+            waiting = 0 if array.is_direct else array.tally.waiting + sum(map(len, array.unsent))
+            for position, index in enumerate(reversed(sweep.list_unfinished(array))):
+                state: InputState = "waiting" if position < waiting else "running"
+                under_way[index] = "unknown" if is_over or array.has_ended else state, seller
+        pages = self._pages.get(sweep.job, {})
+        for index in range(first, min(sweep.count, first + SWEEP_INPUTS_MAX)):
+            ending = sweep.endings.get(index) or pages.get(index // _PAGE_INPUTS, {}).get(index)
+            if ending is None:
+                unplaced: InputState = "skipped" if is_over else "waiting"
+                yield InputShown(index, *under_way.get(index, (unplaced, None)))
+                continue
+            yield InputShown(
+                index,
+                "done" if ending.is_success else "failed",
+                sellers[ending.array],
+                ending.exit_code,
+                replace_unprintable(ending.failure),
+                ending.is_machines_failure,
+                ending.run_ms or None,
+                ending.memory_bytes or None,
+            )
 
     def note_fetched(self, prefix: str, done: int) -> SweepShown:
-        sweep = self._get(prefix)
+        shepherd = self._get(prefix)
+        sweep = shepherd.sweep
         sweep.delivered = min(done, sweep.count)
         self._store.put(("sweep", b"", sweep.job), sweep)
         job = self._jobs.get_own(prefix)
         job.record.is_fetched = True
         self._jobs.save(job)
-        self._update_job(sweep)
+        self._update_job(shepherd)
         return self.show(prefix)
+
+
+def _name_place(array: Array, text: str) -> str:
+    name = "this machine" if array.seller == HOME else compute_peer_id(array.seller)
+    return f"{name}: {replace_unprintable(text)}"[:REASON_CHARS_MAX]
+
+
+def _explain_failures(sweep: SweepRecord) -> str:
+    """A machine's failure comes first, since the user cannot find it in any input's output."""
+    for ending in sweep.endings.values():
+        if ending.is_machines_failure and not sweep.reason:
+            return _name_place(sweep.arrays[ending.array], ending.failure)
+    return (
+        replace_unprintable(sweep.reason) or "an input has failed; see `econode job logs --failed`"
+    )
 
 
 def _make_record(job: bytes, plan: SweepPlan) -> SweepRecord:
@@ -322,6 +369,7 @@ def _make_record(job: bytes, plan: SweepPlan) -> SweepRecord:
         batch_size=min(MEMBERS_AT_ONCE, _BATCH_BYTES // size),
         arrays=list(arrays.values()),
         pinned={index for index, given in enumerate(plan.inputs) if not given.may_move},
+        may_repeat=plan.may_retry,
     )
     for seller, inputs in shares.items():
         sweep.assign(arrays[seller], inputs)

@@ -27,7 +27,7 @@ from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.running import TOO_LARGE, CommandRunner
 from node.features.pooling.exec.storage import COMMANDS_MAX, CommandStorage, Space
 from node.features.pooling.runs.pricing import Pricing
-from node.features.pooling.runs.records import RunRecord, SaleRecord
+from node.features.pooling.runs.records import RunRecord, SaleRecord, Wait
 from node.features.pooling.runs.sale import Sale
 from node.features.pooling.runs.selling import DRAINING, Sales
 from node.features.pooling.runs.store import RunStore
@@ -205,6 +205,9 @@ class CommandSales(StoredWare):
             may_retry=order.may_retry,
             is_array=order.is_array,
             is_bulk=order.is_one_of_many,
+            may_pause=order.is_array and BuyerAbilities.from_revision(order.revision).heeds_pauses,
+            awaits_recovery=order.awaits_recovery,
+            wait=Wait() if order.follows else None,
         )
 
     def _count_gpus(self, buyer: bytes, order: Order) -> int:

@@ -38,7 +38,8 @@ class Workspace:
         space = self._space
         order = self._order
         async with space.lock:
-            entries = dict(await _to_thread(space.read_entries, order.manifests))
+            record = self._command.record
+            entries = dict(await _to_thread(space.read_entries, record.manifests, record.inherited))
             if order.working_folder:
                 _require(entries, order.working_folder, Kind.FOLDER)
             mounts = await self._share_large_files(entries) if order.is_one_of_many else []
@@ -56,7 +57,7 @@ class Workspace:
         """Take the large common files out of `entries`, and return their mounts."""
         space = self._space
         mounts = []
-        for entry in (await _to_thread(self._list_large_files))[:SHARED_FILES_MAX]:
+        for entry in (await _to_thread(self._list_large_files, entries))[:SHARED_FILES_MAX]:
             if not space.locate_shared(entry).exists():
                 await self._storage.ensure_free_bytes(space, count_bytes(entry.content))
                 await _to_thread(space.write_shared_file, entry)
@@ -67,9 +68,12 @@ class Workspace:
             await _to_thread(check_tree, entries)
         return mounts
 
-    def _list_large_files(self) -> list[Entry]:
-        common = self._space.read_manifest(self._order.manifests[0])
-        return [entry for entry in common if count_bytes(entry.recipe) >= SHARED_BYTES_MIN]
+    def _list_large_files(self, entries: Entries) -> list[Entry]:
+        record = self._command.record
+        common = self._space.read_manifest(record.manifests[0])
+        common = [*common, *self._space.store.read_manifest(record.inherited)]
+        large = (entry for entry in common if count_bytes(entry.recipe) >= SHARED_BYTES_MIN)
+        return [entry for entry in dict.fromkeys(large) if entries.get(entry.path) == entry]
 
     async def _write_included(self) -> list[Mount]:
         space = self._space

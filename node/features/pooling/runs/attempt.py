@@ -10,7 +10,7 @@ import trio
 
 from crdt.facts.resources import Needs
 from crdt.facts.tasks import TaskTerms
-from econode.formats.commands.messages import TERM_SECONDS, WARE, Outcome
+from econode.formats.commands.messages import TERM_SECONDS, TIMED_OUT, WARE, Outcome
 from econode.formats.commands.states import RunState
 from econode.machine.machine_size import count_cores
 from econode.text.quantities import render_duration
@@ -37,6 +37,8 @@ class Stop:
     reason: str
     is_shutdown: bool = False
     """Whether the node is stopping. The run then gets no outcome here, since it may start again."""
+    is_own_limit: bool = False
+    """Whether the run has met a limit that its order gave."""
 
 
 class Attempt:
@@ -52,6 +54,9 @@ class Attempt:
         terms = TaskTerms(needs=Needs(*claim.needs))
         self.visit = Visit(RunContext(run.buyer, terms, turn=self.turn), WARE, is_repeatable=False)
         self.time_limit_s = math.inf
+        self.is_own_time_limit = False
+        self.has_fault = False
+        """Set by the runner if the machine has failed the run, and would fail the next one, too."""
         self._container: Container | None = None
         self.stopped_by: Stop | None = None
         """The first stop, unless the executor has ended the visit for a reason of its own."""
@@ -98,6 +103,7 @@ class Attempt:
                 yield
         finally:
             run.container = None
+            run.record.peak_memory_bytes = container.peak_memory_bytes
 
     async def _hold_workers(self) -> None:
         """Keep functions and tasks off the claim's cores, for as long as it has them."""
@@ -160,7 +166,9 @@ class Attempt:
         self._measure()
         if self.run.record.ran_s >= self.time_limit_s and not self.turn.is_frozen:
             limit = render_duration(round(1_000 * self.time_limit_s))
-            self.stop(Stop(f"it has reached its time limit of {limit}"), TERM_SECONDS)
+            self.stop(
+                Stop(f"{TIMED_OUT} of {limit}", is_own_limit=self.is_own_time_limit), TERM_SECONDS
+            )
         unfunded_s = trio.current_time() - self._unfunded_at
         is_abandoned = unfunded_s > max(FROZEN_SECONDS_MIN, self.turn.used_s)
         if is_abandoned and self._executor.admission.queue.is_in_the_way(self.claim):

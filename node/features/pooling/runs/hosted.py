@@ -11,6 +11,7 @@ import os
 from contextlib import suppress
 
 import trio
+from msgspec.structs import replace
 
 from econode.formats.commands.messages import (
     BATCH_BYTES,
@@ -38,6 +39,32 @@ _TAIL_BYTES = 64 << 10
 _QUIET_STATES = (RunState.QUEUED, RunState.PREPARING, RunState.RELEASED)
 
 
+class BuyerRuns(dict[bytes, "HostedRun"]):
+    """One buyer's runs by id. Change it only by `add` and `remove`.
+
+    It keeps totals, since a sweep has thousands of runs and each start must check the quota.
+    """
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.stream_bytes = 0
+        """The size of all orders, logs and inputs."""
+        self.with_checkout: set[HostedRun] = set()
+
+    def add(self, run: "HostedRun") -> None:
+        self.remove(run.id)
+        self[run.id] = run
+        run.siblings = self
+        self.stream_bytes += run.stream_bytes
+
+    def remove(self, id_: bytes) -> "HostedRun | None":
+        if run := self.pop(id_, None):
+            run.siblings = None
+            self.stream_bytes -= run.stream_bytes
+            self.with_checkout.discard(run)
+        return run
+
+
 class HostedRun:
     """A buyer's command on this machine. `news` is set at each change that a waiting buyer
     should see. The methods for its log and input raise OSError."""
@@ -51,7 +78,8 @@ class HostedRun:
         self.surroundings = self.folder / "surroundings"
         self.call: StoredCall | None = None
         """The call that pays for it, until its buyer has released that."""
-        self.checkout: Checkout | None = None
+        self.siblings: BuyerRuns | None = None
+        self._checkout: Checkout | None = None
         self.container: Container | None = None
         self.is_interrupted = False
         self.collecting = trio.Lock()
@@ -66,9 +94,49 @@ class HostedRun:
     def read_sizes(self) -> None:
         """Take over the log and the input that an earlier start of the node has left."""
         with suppress(OSError):
-            self.log_bytes = self._log.stat().st_size
+            self._set_sizes(self._log.stat().st_size, self.input_bytes)
         with suppress(OSError):
-            self.input_bytes = self._input.stat().st_size
+            self._set_sizes(self.log_bytes, self._input.stat().st_size)
+
+    @property
+    def stream_bytes(self) -> int:
+        return self.record.order_bytes + self.log_bytes + self.input_bytes
+
+    def _set_sizes(self, log_bytes: int, input_bytes: int) -> None:
+        if self.siblings is not None:
+            self.siblings.stream_bytes += (
+                log_bytes + input_bytes - self.log_bytes - self.input_bytes
+            )
+        self.log_bytes = log_bytes
+        self.input_bytes = input_bytes
+
+    @property
+    def checkout(self) -> Checkout | None:
+        return self._checkout
+
+    @checkout.setter
+    def checkout(self, checkout: Checkout | None) -> None:
+        self._checkout = checkout
+        if self.siblings is not None:
+            holders = self.siblings.with_checkout
+            (holders.discard if checkout is None else holders.add)(self)
+
+    @property
+    def is_withdrawn(self) -> bool:
+        return self.record.outcome is not None and self.record.outcome.is_withdrawal
+
+    def describe_outcome(self) -> Outcome | None:
+        """The outcome as its buyer gets it; None until the run has ended."""
+        record = self.record
+        if record.outcome is None or not self.state.is_over:
+            return None
+        return replace(
+            record.outcome,
+            leftovers=record.leftovers,
+            has_begun=bool(record.starts) or not record.sale,  # release 0.4.0 counted no starts
+            run_ms=max(0, round(1_000 * record.ran_s)),
+            memory_bytes=record.peak_memory_bytes,
+        )
 
     @property
     def state(self) -> RunState:
@@ -102,7 +170,7 @@ class HostedRun:
         if self.input_bytes:
             with suppress(OSError):  # it goes with the folder
                 self._input.unlink()
-                self.input_bytes = 0
+                self._set_sizes(self.log_bytes, 0)
 
     def is_paid(self) -> bool:
         return self.call.is_paid() if self.call else not self.record.is_unpaid
@@ -133,12 +201,12 @@ class HostedRun:
             offset += len(data)
         if offset < self.log_bytes:
             os.truncate(self._log, offset)
-            self.log_bytes = offset
+            self._set_sizes(offset, self.input_bytes)
 
     def append_log(self, stream: int, data: bytes) -> None:
         with self._log.open("ab") as log:
             log.write(LOG_HEAD.pack(stream, len(data)) + data)
-        self.log_bytes += LOG_HEAD.size + len(data)
+        self._set_sizes(self.log_bytes + LOG_HEAD.size + len(data), self.input_bytes)
         if self.log_bytes >= self._next_tail_offset + _TAIL_BYTES:
             self.record.tail_offset = self._next_tail_offset
             self._next_tail_offset = self.log_bytes
@@ -166,7 +234,7 @@ class HostedRun:
         self.folder.mkdir(exist_ok=True)
         with self._input.open("ab") as spool:
             spool.write(message.data)
-        self.input_bytes += len(message.data)
+        self._set_sizes(self.log_bytes, self.input_bytes + len(message.data))
         self.notify_change()
 
     async def close_input(self) -> None:

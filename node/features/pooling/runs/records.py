@@ -8,13 +8,14 @@ from econode.formats.commands.queue_messages import NO_BID, Usage
 from econode.formats.commands.states import RunState
 from node.features.calls.calls.stored_calls import CallTerms
 
-WITHDRAWN = Outcome(failure="it was withdrawn before its start")
-"""The outcome of a withdrawn run. Stored records have no other sign of that, so its text is part of
-their format and must not change."""
 
+class Wait(msgspec.Struct):
+    """What a follower waits for, by its last `Follow`. `conflict` is a path with two versions."""
 
-def is_withdrawal(outcome: Outcome | None) -> bool:
-    return outcome == WITHDRAWN
+    number: int = 0
+    after: tuple[tuple[bytes, int], ...] = ()
+    edited: dict[bytes, bytes] = {}
+    conflict: str = ""
 
 
 class RunRecord(msgspec.Struct):
@@ -44,10 +45,13 @@ class RunRecord(msgspec.Struct):
     ended_ms: int = 0
     is_unpaid: bool = False
     """Whether its buyer has given up the sale without paying. The results are then withheld."""
+    inherited: bytes = b""
+    """The recipe of the changes that earlier jobs have made to the files of its `manifests`."""
+    peak_memory_bytes: int = 0
 
     def list_inputs(self) -> tuple[bytes, ...]:
         """The recipes of all manifests that the buyer has sent for the command."""
-        return (*self.manifests, self.included)
+        return (*self.manifests, self.included, self.inherited)
 
 
 class SaleRecord(msgspec.Struct, kw_only=True):
@@ -82,3 +86,8 @@ class SaleRecord(msgspec.Struct, kw_only=True):
     """That of its single command, or the reason why an array was stopped."""
     usage: Usage | None = None
     """That of its single command, once it has ended."""
+    may_pause: bool = False
+    awaits_recovery: bool = False
+    wait: Wait | None = None
+    """Set until a follower has its `inherited` changes."""
+    inherited: bytes = b""

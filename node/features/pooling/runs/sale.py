@@ -22,22 +22,24 @@ from typing import Protocol
 
 import trio
 
-from econode.formats.commands.messages import Outcome
-from econode.formats.commands.queue_messages import NO_BID, QueueEntry, Tally
+from econode.formats.commands.messages import WITHDRAWN, Outcome
+from econode.formats.commands.queue_messages import NO_BID, Pause, QueueEntry, Tally
 from econode.formats.commands.states import RunState, choose_after_stop
 from node.features.calls.calls.kept_results import STORED_RETENTION_MS
 from node.features.calls.calls.stored_calls import StoredCall
 from node.features.pooling.runs.attempt import Attempt, Stop
 from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.records import WITHDRAWN, SaleRecord, is_withdrawal
+from node.features.pooling.runs.records import SaleRecord, Wait
 from node.features.pooling.runs.store import RunStore
 from node.machine.clock import read_clock_ms
 from node.work.executor import Executor
+from protocols.runs.pausing import Brake
 from protocols.runs.queue import Claim, Obstacle
 
 NODE_STOPPED = "the seller's node has stopped during the command"
 _CANCELLED = "it was cancelled"
 _UNFUNDED = "it waits for its buyer's credits or budget"
+_FOLLOWS = "it waits for the files of the job before it"
 _SAVE_SECONDS = 5.0
 
 
@@ -51,7 +53,7 @@ class SaleState(Enum):
     DORMANT = auto()
     """`carry_out` has not begun, or has ended."""
     BLOCKED = auto()
-    """The machine has an obstacle. The runs that have started go on."""
+    """The machine has an obstacle, or the sale has a `Pause`. The runs that have started go on."""
     QUEUEING = auto()
     """Its waiting runs start when their turn comes."""
 
@@ -96,6 +98,7 @@ class Sale:
         self._has_ended = trio.Event()
         self._state = SaleState.DORMANT
         self._machine_obstacle: str | None = None
+        self._brake = Brake()
         self._saved_at = -math.inf
         self._moved_at = trio.current_time()
 
@@ -123,10 +126,16 @@ class Sale:
     def _choose_funded_state(self) -> SaleState:
         if self._nursery is None:
             return SaleState.DORMANT
-        return SaleState.QUEUEING if self._machine_obstacle is None else SaleState.BLOCKED
+        may_start = self._machine_obstacle is None and self._find_pause() is None
+        return SaleState.QUEUEING if may_start else SaleState.BLOCKED
+
+    def _find_pause(self) -> Pause | None:
+        if self.record.wait is not None:
+            return Pause.FOLLOWS
+        return self._brake.find_pause(trio.current_time())
 
     def _update_state(self) -> None:
-        """Follow a change of the nursery or the obstacle. Neither ends UNFUNDED."""
+        """Follow a change of the nursery, the obstacle or the pause. None ends UNFUNDED."""
         if self._state not in (SaleState.FORGOTTEN, SaleState.UNFUNDED):
             self._change_state(self._choose_funded_state())
 
@@ -204,6 +213,7 @@ class Sale:
                 continue
             if run.state is not RunState.QUEUED:
                 run.change_state(RunState.QUEUED)
+            self._give_files(run)  # they may have changed while the run was being stored
             self._waiting[run] = Claim(
                 self._group,
                 record.needs,
@@ -238,6 +248,8 @@ class Sale:
             return attempt.explain_wait()
         if run not in self._waiting:
             return ""
+        if pause := self._find_pause():
+            return _FOLLOWS if pause is Pause.FOLLOWS else self._brake.reason[:200]
         queue = self._executor.admission.queue
         obstacle = queue.find_obstacle(self._waiting[run], queue.count_free()) or Obstacle.TURN
         return self._machine_obstacle or obstacle.value
@@ -255,6 +267,42 @@ class Sale:
         for run in runs:
             self._end(run, outcome)
         self._note_progress()
+
+    def set_pause(self, seconds: int) -> None:
+        self._brake.set_rest(seconds, trio.current_time())
+        self._update_state()
+
+    # --- following other jobs: all of the runs wait, until `inherit` ------------------------------
+
+    def go_on_waiting(self, wait: Wait) -> None:
+        """Note that the wait has a prospect, so that the sale does not expire."""
+        self._moved_at = trio.current_time()
+        if wait != self.record.wait:
+            self.record.wait = wait
+            self.save()
+
+    def replace_base(self, manifest: bytes) -> None:
+        if manifest != self.record.manifest:
+            self.record.manifest = manifest
+            self._pass_on_files()
+
+    def inherit(self, changes: bytes) -> None:
+        """Let the runs start, with these changes laid over their files."""
+        self.record.inherited = changes
+        self.record.wait = None
+        self._pass_on_files()
+        self._update_state()
+
+    def _pass_on_files(self) -> None:
+        self.save()
+        for run in self._waiting:
+            self._give_files(run)
+
+    def _give_files(self, run: HostedRun) -> None:
+        files = (self.record.manifest, *run.record.manifests[1:]), self.record.inherited
+        if files != (run.record.manifests, run.record.inherited):
+            run.record.manifests, run.record.inherited = files
+            run.save()
 
     # --- running ----------------------------------------------------------------------------------
 
@@ -303,7 +351,10 @@ class Sale:
                 if stop is not None or run.record.outcome is None:
                     run.record.outcome = Outcome(failure=_CANCELLED)
             elif stop is not None:
-                run.record.outcome = None if stop.is_shutdown else Outcome(failure=stop.reason)
+                stopped = Outcome(failure=stop.reason, has_met_limit=stop.is_own_limit)
+                run.record.outcome = None if stop.is_shutdown else stopped
+            elif attempt.has_fault and self.record.may_pause:
+                self._pause_for_fault(run)
             self.save()
             try:
                 await self.runner.collect(run)
@@ -311,6 +362,17 @@ class Sale:
                 # The run stays an attempt during `collect`, so the sale is not over before that.
                 del self._attempts[run]
                 self._queue_or_end([run])
+                self._update_state()
+
+    def _pause_for_fault(self, run: HostedRun) -> None:
+        assert run.record.outcome is not None
+        failure = run.record.outcome.failure
+        self._brake.note_fault(failure, trio.current_time())
+        self._update_state()
+        if self._brake.is_hopeless:
+            self._end_waiting(list(self._waiting), Outcome(failure=failure))
+        elif self.record.awaits_recovery and not run.record.starts:
+            run.record.outcome = None  # so it is queued again, and can still be withdrawn
 
     def _end(self, run: HostedRun, outcome: Outcome) -> None:
         run.end(outcome)
@@ -318,8 +380,12 @@ class Sale:
         record.has_lost_run |= outcome.is_lost
         if outcome.exit_code == 0:
             record.done += 1
-        elif not is_withdrawal(outcome):
+        elif not outcome.is_withdrawal:
             record.failed += 1
+        if record.may_pause:
+            if outcome.exit_code is not None:
+                self._brake.note_exit()
+            self._brake.note_totals(record.done, record.failed, trio.current_time())
         if not record.is_array:
             record.outcome = outcome
             record.usage = run.record.usage
@@ -349,9 +415,10 @@ class Sale:
         """Measure the runs, and store what has changed. Call this about once a second."""
         for attempt in self._attempts.values():
             attempt.tick()
+        self._update_state()  # a pause may be over
         if self.read_ms() >= self.record.terms.limit_ms:
             self.stop("it has used all the time that its buyer pays for", 0)
-        has_runs = bool(self._waiting or self._attempts)
+        has_runs = bool(self._waiting or self._attempts) and self.record.wait is None
         is_waiting_for_buyer = self._state is SaleState.UNFUNDED or not has_runs
         if not is_waiting_for_buyer:
             self._moved_at = trio.current_time()
@@ -367,13 +434,15 @@ class Sale:
         record = self.record
         running = (run for run in self._attempts if run.state is RunState.RUNNING)
         foremost = next(running, None) or next(iter(self._attempts or self._waiting), None)
+        pause = self._find_pause()
+        explained = next(iter(self._waiting), foremost) if pause else foremost
         memory_bytes, cores, gpus = record.needs
         return QueueEntry(
             buyer=self.call.buyer,
             job=record.job,
             command=record.command,
             state=foremost.state if foremost else RunState.RECEIVING,
-            reason=self.explain_wait(foremost) if foremost else "",
+            reason=self.explain_wait(explained) if explained else "",
             age_ms=max(0, read_clock_ms() - record.created_ms),
             cores=cores,
             borrows=record.borrows,
@@ -381,4 +450,5 @@ class Sale:
             gpus=gpus,
             is_urgent=record.bid > NO_BID,
             tally=self.tally(),
+            pause=pause,
         )

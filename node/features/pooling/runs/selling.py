@@ -23,8 +23,8 @@ from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.stored_calls import StoredCall
 from node.features.calls.calls.wares import Work
 from node.features.pooling.runs.attempt import Stop
-from node.features.pooling.runs.hosted import HostedRun
-from node.features.pooling.runs.records import RunRecord, SaleRecord, is_withdrawal
+from node.features.pooling.runs.hosted import BuyerRuns, HostedRun
+from node.features.pooling.runs.records import RunRecord, SaleRecord
 from node.features.pooling.runs.sale import NODE_STOPPED, Runner, Sale
 from node.features.pooling.runs.store import RunStore
 from node.features.pooling.sharing.blocking import Blocking
@@ -50,7 +50,7 @@ class Sales:
         self._store = node.services[RunStore]
         self._calls = node.services[Seller].stored_calls
         self._sales: dict[tuple[bytes, bytes], Sale] = {}
-        self.runs = defaultdict[bytes, dict[bytes, HostedRun]](dict)
+        self.runs = defaultdict[bytes, BuyerRuns](BuyerRuns)
         self.arrival = trio.Event()
         self._past_surcharges = Counter[bytes]()
         self._drains_until = self._use_saved_at = -inf
@@ -63,12 +63,17 @@ class Sales:
         return self._sales.get((buyer, id_))
 
     def find_run(self, buyer: bytes, job: bytes, id_: bytes) -> HostedRun | None:
-        run = self.runs.get(buyer, {}).get(id_)
+        run = self.runs[buyer].get(id_) if buyer in self.runs else None
         is_known = run and run.record.job == job and run.state is not RunState.RECEIVING
         return run if is_known else None
 
     def list_unfinished(self) -> list[Sale]:
         return [sale for sale in self._sales.values() if not sale.is_over]
+
+    def list_awaited_jobs(self, buyer: bytes) -> set[bytes]:
+        """The jobs whose files a follower of this buyer still needs."""
+        waits = (x.record.wait for x in self.list_unfinished() if x.call.buyer == buyer)
+        return {job for wait in waits if wait for job, _ in wait.after}
 
     def count_cores(self) -> int:
         executor = self._node.executor
@@ -102,7 +107,7 @@ class Sales:
             return
         by_sale = defaultdict[tuple[bytes, bytes], list[HostedRun]](list)
         for buyer, id_, record in (*self._read_old_records(), *stored_runs):
-            self.runs[buyer][id_] = HostedRun(store, buyer, id_, record)
+            self.runs[buyer].add(HostedRun(store, buyer, id_, record))
         for buyer, runs in self.runs.items():
             for run in runs.values():
                 run.read_sizes()
@@ -224,7 +229,7 @@ class Sales:
         buyer = sale.call.buyer
         runs = [HostedRun(self._store, buyer, id_, record) for id_, record in records.items()]
         for run in runs:
-            self.runs[buyer][run.id] = run
+            self.runs[buyer].add(run)
             run.save()
         sale.save()
         try:
@@ -250,9 +255,9 @@ class Sales:
         for sale_id in {run.record.sale for run in runs}:
             if sale := self.find(buyer, sale_id):
                 sale.withdraw(runs)
-        withdrawn = [run.id for run in runs if is_withdrawal(run.record.outcome)]
+        withdrawn = [run.id for run in runs if run.is_withdrawn]
         for run in runs:
-            if is_withdrawal(run.record.outcome) and run.state is RunState.ENDED:
+            if run.is_withdrawn and run.state is RunState.ENDED:
                 run.change_state(RunState.RELEASED)  # it has nothing to fetch
         await self._store.flush()
         return withdrawn

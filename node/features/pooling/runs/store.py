@@ -17,9 +17,13 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 
 FOLDER = "commands"
-Kind = Literal["sale", "order", "run", "member", "use", "surcharge", "cover", "sweep", "inputs"]
+_SellersKind = Literal["sale", "order", "run", "member", "use", "surcharge"]
+_BuyersKind = Literal[
+    "cover", "sweep", "inputs", "endings", "collected", "chain", "facts", "standby"
+]
+Kind = _SellersKind | _BuyersKind
 Key = tuple[Kind, bytes, bytes]
-"""A record's kind, the other account, and an id that is unique for that account."""
+"""A record's kind, the other account or the job, and an id that is unique for that."""
 _FORMAT = Format(
     version=1,
     pragmas="""

@@ -467,7 +467,9 @@ class Jobs:
         shown = replace(job.describe(read_clock_ms()), foreign=job.record.grant != _get_asker())
         if shown.kind == "exec" and not may_see_command(job):
             command = shown.command and replace(shown.command, folder="")
-            return replace(shown, name="exec", reason="", notes=(), command=command)
+            # A paused chain names files, and quotes the failure of the job before it.
+            waits = "it waits for the job before it" if shown.chain else shown.waits
+            return replace(shown, name="exec", reason="", waits=waits, notes=(), command=command)
         return shown
 
     def _find(self, prefix: str) -> Job:

@@ -19,7 +19,15 @@ import trio
 from msgspec.msgpack import decode, encode
 
 from econode.formats.commands.states import RunState
-from econode.schemas.jobs import JobCommand, JobOrder, JobReport, JobShown, JobTask, State
+from econode.schemas.jobs import (
+    ChainState,
+    JobCommand,
+    JobOrder,
+    JobReport,
+    JobShown,
+    JobTask,
+    State,
+)
 from node.features.tasks.jobs.machines import MachineUsage
 from node.features.tasks.jobs.meanings import ResolvedName
 from node.machine.database import open_private
@@ -110,6 +118,7 @@ class JobRecord(msgspec.Struct):
     queued_until_ms: int = 0
     """When a seller last said that the job's first command still waits."""
     has_terminal: bool = False
+    after: str | None = None
 
 
 @dataclass(slots=True, eq=False)
@@ -135,6 +144,14 @@ class Job:
     """The state of its foremost command, and why that waits, as last heard from the seller."""
     interrupted_s: float | None = None
     """When its owner has last sent Ctrl-C to its command, by the monotonic clock."""
+    part_reason: str | None = None
+    """For a sweep: each machine whose inputs stand still, with the reason. Empty if none does."""
+    remarks: tuple[str, ...] = ()
+    """The node's own notes, such as why inputs have left a machine."""
+    chain_state: ChainState | None = None
+    chain_reason: str = ""
+    is_moving: bool = False
+    """Whether its single command is between two sellers."""
 
     @property
     def awaits_start(self) -> bool:
@@ -224,13 +241,16 @@ class Job:
             reason="" if state == "done" else report.reason or record.reason,
             waits=wait_reason,
             machines=tuple(usage.describe(name) for name, usage in record.machines.items()),
-            notes=record.notes,
+            notes=(*record.notes, *self.remarks),
             command=record.command,
             detached=is_detached,
             run_state=run_state.value if run_state else None,
             unfetched=run_state is RunState.ENDED and is_detached and state != "cancelled",
             queued_ms=self._compute_queued_ms(state, now_ms),
             token_id=record.grant,
+            after=record.after,
+            moving=self.is_moving,
+            chain=self.chain_state if state == "running" else None,
         )
 
     def _compute_queued_ms(self, state: State, now_ms: int) -> int:
@@ -258,7 +278,7 @@ class Job:
         if self.open:
             return "running"
         if not record.report.closed:
-            if self.runs or now_ms < record.changed_ms + INACTIVITY_TIMEOUT_MS:
+            if self.runs or self.is_moving or now_ms < record.changed_ms + INACTIVITY_TIMEOUT_MS:
                 return "running"
             return "done" if total and done >= total else "stopped"
         if not failed and (total is None or done >= total):
@@ -269,6 +289,10 @@ class Job:
 
     def _explain_wait(self, now_ms: int) -> str:
         record = self.record
+        if self.chain_state is not None:
+            return self.chain_reason
+        if self.part_reason is not None:
+            return self.chain_reason or self.part_reason or self.stall_reason
         if record.order.kind != "executor":  # an Executor may go on at home
             return self.stall_reason or self.queue_reason
         if record.report.closed:

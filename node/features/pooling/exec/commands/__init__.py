@@ -69,7 +69,7 @@ _Time = Annotated[
 ]
 _Retry = Annotated[
     bool,
-    typer.Option("--retry", help="After the partner's reboot, begin again with the files so far."),
+    typer.Option("--retry", help="Begin again after a partner's reboot or failure."),
 ]
 _Urgent = Annotated[
     int | None,
@@ -141,7 +141,19 @@ def _exec(
     detach: Annotated[
         bool, typer.Option("--detach", help="Return once the partner has everything.")
     ] = False,
+    after: Annotated[
+        str | None,
+        typer.Option(
+            metavar="JOB", parser=read_id, help="Start when this job has succeeded, from its files."
+        ),
+    ] = None,
     each: _Each = None,
+    columns: Annotated[
+        bool,
+        typer.Option(
+            "--columns", help="With --each: read a CSV or TSV table, and fill {1} and {name}."
+        ),
+    ] = False,
     resume: Annotated[
         bool, typer.Option("--resume", help="With --each: skip the inputs that have succeeded.")
     ] = False,
@@ -177,6 +189,7 @@ def _exec(
       econode exec -- python train.py
       econode exec --cores 16 --detach -- make results
       econode exec --each '*.csv' -- gzip -k {}
+      econode exec --detach --after 3f9a -- python report.py
     """
     from econode.exec import options
     from node.features.pooling.exec.commands import parsing, running
@@ -187,6 +200,10 @@ def _exec(
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
     if each is None and all_inputs:
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
+    if each is None and columns:
+        raise typer.BadParameter("--columns reads a table of inputs: add --each FILE")
+    if after and (forget or dry_run):
+        raise typer.BadParameter("--after starts a command: leave out --forget and --dry-run")
     if each is None and resume:
         raise typer.BadParameter("--resume skips inputs: add --each")
     if (tty or ports) and (detach or each is not None):
@@ -217,6 +234,8 @@ def _exec(
         shares_inputs=all_inputs,
         is_detached=detach,
         each=each,
+        has_columns=columns,
+        after=after,
         resumes=resume,
         is_confirmed=yes,
         tools=tools or [],
@@ -240,6 +259,13 @@ def _logs(
         bool, typer.Option("--follow", "-f", help="Go on until it ends, and exit with its code.")
     ] = False,
     ports: _Ports = None,
+    inputs: Annotated[
+        list[str] | None,
+        typer.Option("--input", metavar="TEXT|NUMBER", help="Of a sweep: only this input."),
+    ] = None,
+    failed: Annotated[
+        bool, typer.Option("--failed", help="Of a sweep: only the inputs that have failed.")
+    ] = False,
     home: HomeOption = None,
 ) -> int:
     """Print the output of a command.
@@ -249,6 +275,7 @@ def _logs(
     \b
     Example:
       econode job logs 3f9a --follow
+      econode job logs 3f9a --failed
     """
     from econode.exec import returning
     from node.features.pooling.exec.commands.parsing import parse_ports
@@ -256,7 +283,8 @@ def _logs(
 
     pairs = parse_ports(ports or [])
     with open_link(home) as link:
-        return returning.show_log(link, job or _find_last_job(home), follow or bool(pairs), pairs)
+        prefix = job or _find_last_job(home)
+        return returning.show_log(link, prefix, follow or bool(pairs), pairs, inputs or (), failed)
 
 
 def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:

@@ -20,18 +20,12 @@ from econode.exec.routes import CANCEL
 from econode.exec.sweep_notes import NotedInput, SweepNotes
 from econode.folders.project import FileChanged
 from econode.formats.commands.manifest import Entry, count_bytes
-from econode.formats.commands.messages import STDOUT, Done
-from econode.formats.commands.queue_messages import WAITING_MAX, Add, ListQueue, QueueListing
-from econode.schemas.commands import (
-    SWEEP_INPUTS_MAX,
-    CommandBid,
-    SweepArray,
-    SweepInput,
-    SweepPlan,
-)
+from econode.formats.commands.messages import STDOUT
+from econode.formats.commands.queue_messages import WAITING_MAX, ListQueue, QueueListing
+from econode.schemas.commands import CommandBid
+from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepArray, SweepInput, SweepPlan
 from econode.text.quantities import format_count
-from node.features.pooling.exec.commands import inputs
-from node.features.pooling.exec.commands.sweep import Sweep, interrupt_on_termination
+from node.features.pooling.exec.commands.sweep import Sweep, await_array, interrupt_on_termination
 from node.problem import Problem
 from protocols.runs.sweeps import deal
 
@@ -70,6 +64,7 @@ class Detacher:
         if not self._items:
             launch.report(done=len(self._sweep.items), failed=0, closed=True)
             self._display.print_status("all inputs have succeeded before")
+            self._sweep.take_over_followers()
             self._display.write(STDOUT, f"{launch.job}\n".encode())
             return 0
         if (count := len(self._items)) > SWEEP_INPUTS_MAX:
@@ -81,12 +76,19 @@ class Detacher:
         self._prepare()
         try:
             self._hand_over(self._place())
+            may_be_off = launch.chain is None or launch.chain.announce()
         except BaseException:  # the arrays would otherwise outlive this command
             if any(share.is_bought for share in self._shares.values()):
                 with suppress(Problem):  # the first error is the one to report
                     launch.link.call(CANCEL, prefix=launch.link.job)
             raise
-        launch.orders.arrange_absence()
+        try:
+            self._sweep.take_over_followers()
+        except (Problem, OSError) as error:  # the job runs, so the user needs its id
+            self._display.print_status(
+                f"the jobs after the resumed one still wait for that: {error}"
+            )
+        launch.orders.arrange_absence(may_be_off)
         return 0
 
     def _choose_sellers(self) -> None:
@@ -133,6 +135,8 @@ class Detacher:
             remedy = "--root or --include sends it; see --dry-run"
             raise Problem("invalid-request", detail, where="--each", remedy=remedy)
         sweep.announce_hidden_inputs()
+        if launch.chain:
+            launch.chain.prepare(launch.packer.shipment)
         baseline = launch.packer.shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
@@ -167,19 +171,21 @@ class Detacher:
         movable = self._choose_movable()
         while True:
             self._require_room()
-            weights = {peer: self._weigh(share.bid) for peer, share in self._shares.items()}
-            room = {peer: share.room for peer, share in self._shares.items()}
-            sellers = dict(zip(self._items, deal(len(self._items), weights, room), strict=True))
+            peers = list(self._shares)
+            weights = [self._weigh(share.bid) for share in self._shares.values()]
+            places = deal(len(self._items), weights, [x.room for x in self._shares.values()])
+            sellers = {item: peers[at] for item, at in zip(self._items, places, strict=True)}
             for peer, share in list(self._shares.items()):
                 with self._drop_on_failure(peer):
                     self._upload(share, [x for x in sellers if sellers[x] == peer or x in movable])
             for share in self._shares.values():
                 if not share.is_bought:
-                    self._buy(share)
+                    share.is_bought = True
+                    self._sweep.buy_array(share.command, share.bid, share.common, share.included)
             for peer, share in list(self._shares.items()):
                 with self._drop_on_failure(peer):
-                    _await_array(share.command)
-            if self._shares.keys() == weights.keys():
+                    await_array(share.command)
+            if list(self._shares) == peers:
                 return tuple(self._describe(x, sellers[x], x in movable) for x in self._items)
 
     def _weigh(self, bid: CommandBid) -> int:
@@ -199,32 +205,9 @@ class Detacher:
         share.own_manifests = files, manifests
         self._recipes.update(zip(items, recipes, strict=True))
 
-    def _buy(self, share: _Share) -> None:
-        options = self._launch.options
-        order = self._launch.orders.make_order(
-            share.command.seller,
-            options.argv,
-            {"PYTHONUNBUFFERED": "1"},
-            manifests=(share.common,),
-            included=share.included,
-            cores=self._sweep.cores,
-            is_array=True,
-            is_one_of_many=True,
-        )
-        share.is_bought = True
-        width = min(share.bid.cores, self._sweep.cores * len(self._items))
-        share.command.buy(order, width, options)
-
     def _describe(self, item: Item, seller: str, may_move: bool) -> SweepInput:
-        options = self._launch.options
-        argv, variables = inputs.fill_placeholders(options.argv, item.text, item.number)
-        pairs = tuple(
-            (os.fsencode(name), os.fsencode(value))
-            for name, value in variables.items()
-            if name not in options.variables
-        )
-        words = tuple(map(os.fsencode, argv))
-        return SweepInput(words, pairs, self._recipes[item], seller, may_move)
+        words, variables = self._sweep.encode_command(item)
+        return SweepInput(words, tuple(variables.items()), self._recipes[item], seller, may_move)
 
     def _hand_over(self, planned: tuple[SweepInput, ...]) -> None:
         """Give the node the plan, and wait until the sellers have stored every input."""
@@ -234,7 +217,13 @@ class Detacher:
             SweepArray(peer, x.command.run, tuple({x.common, x.included, *x.own_manifests}))
             for peer, x in self._shares.items()
         )
-        plan = SweepPlan(launch.packer.shipment.scope.root, self._sweep.cores, arrays, planned)
+        plan = SweepPlan(
+            launch.packer.shipment.scope.root,
+            self._sweep.cores,
+            arrays,
+            planned,
+            launch.options.may_retry,
+        )
         shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
         self._sweep.resume_log.note_detached(link.job)
         while shown.moving:
@@ -253,14 +242,3 @@ class Detacher:
             where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"
             self._display.print_status(f"job {launch.job} runs {where}, {price}")
             launch.checker.announce_limits(share.command.seller)
-
-
-def _await_array(command: RemoteCommand) -> None:
-    """Wait until the seller has stored an array's order."""
-    deadline_s = time.monotonic() + 2 * CONNECT_TIMEOUT_SECONDS
-    while not command.seller.ask(Add(command.run, (), is_last=False), Done).is_taken:
-        if problem := command.find_problem():
-            raise problem
-        if time.monotonic() > deadline_s:
-            remedy = "check the budget, and the credits in `econode status`"
-            raise command.seller.make_problem("the order has not reached it", remedy)

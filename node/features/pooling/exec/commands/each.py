@@ -1,5 +1,7 @@
 """Runs an attended `--each` on this machine and on all sellers, and shows its progress."""
 
+import os
+import time
 from contextlib import ExitStack, suppress
 
 from econode.exec.checking import explain_no_seller
@@ -7,15 +9,15 @@ from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import describe_cost
 from econode.exec.reporting import has_failed
 from econode.exec.routes import CANCEL, SHOW
+from econode.exec.sweep_notes import NotedInput, SweepNotes
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline
 from econode.folders.placing import Report
 from econode.text.quantities import format_count
+from node.features.pooling.exec.commands.attending import Attendance
 from node.features.pooling.exec.commands.local_runs import LocalRuns
-from node.features.pooling.exec.commands.partner_runs import PartnerRuns
+from node.features.pooling.exec.commands.scouting import Scout
 from node.features.pooling.exec.commands.sweep import Sweep, interrupt_on_termination
-from node.features.pooling.exec.commands.work_list import WorkList
-from node.features.pooling.exec.commands.workers import Workers
 from node.problem import Problem
 
 _REPORT_SECONDS = 1.0
@@ -27,8 +29,9 @@ class EachRunner:
         self._launch = sweep.launch
         self._display = sweep.launch.display
         self._cleanup = ExitStack()
-        self._workers = Workers(sweep)
-        self._local = LocalRuns(sweep, self._workers, self._cleanup)
+        self._attendance = Attendance(sweep)
+        self._local = LocalRuns(sweep, self._attendance, self._cleanup)
+        self._scout = Scout(sweep, self._attendance, self._local)
 
     def run(self) -> int:
         """Returns the exit code. Raises Problem."""
@@ -38,19 +41,33 @@ class EachRunner:
     def _run_all(self) -> int:
         interrupt_on_termination()
         try:
-            if self._workers.done < len(self._sweep.items):
+            if self._attendance.done < len(self._sweep.items):
                 self._start_machines()
-            while not self._workers.work_list.wait(_REPORT_SECONDS):
-                self._show_progress()
+                self._follow()
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
-            if self._workers.runs_by_location:
+            if self._attendance.runs_by_location:
                 self._print_interruption()
             raise
-        if self._workers.fatal_error is not None:
-            self._stop(self._workers.fatal_error)
-            raise self._workers.fatal_error
-        return self._print_summary()
+        if self._attendance.fatal_error is not None:
+            self._stop(self._attendance.fatal_error)
+            raise self._attendance.fatal_error
+        exit_code = self._print_summary()
+        if not self._sweep.list_unfinished():
+            self._sweep.take_over_followers()
+        return exit_code
+
+    def _follow(self) -> None:
+        attendance = self._attendance
+        reported_s = time.monotonic()
+        while not attendance.is_over.is_set():
+            attendance.take_turn()
+            if time.monotonic() > reported_s + _REPORT_SECONDS:
+                reported_s = time.monotonic()
+                self._show_progress()
+        if attendance.fatal_error is None:
+            for place in list(self._scout.places.values()):
+                place.finish()
 
     def _start_machines(self) -> None:
         launch = self._launch
@@ -63,14 +80,17 @@ class EachRunner:
             self._display.print_status_once(obstacle.detail)
         launch.packer.prepare(bids, runs_here)
         sweep.divide()
-        self._workers.work_list = WorkList(sweep.list_unfinished())
+        self._attendance.begin()
         shipment = launch.packer.shipment
         Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, launch.job)
+        names = [
+            NotedInput(x.number, os.fsencode(x.text), b"", b"", []) for x in self._attendance.items
+        ]
+        SweepNotes(os.getcwdb(), "", names, None, {}).save(shipment.project.history, launch.job)
         if runs_here:
             self._local.prepare(has_partners=bool(bids))
         if bids:
             self._announce_differences(runs_here)
-        partners = PartnerRuns(sweep, self._workers, self._local)
         locations = [f"{self._local.slots} here"] if runs_here else []
         for bid in bids:
             limit = "up to " if bid.free_cores < bid.cores else ""
@@ -78,8 +98,8 @@ class EachRunner:
             locations.append(f"{limit}{slots} at {launch.checker.make_seller(bid).name}")
         left = format_count(len(sweep.list_unfinished()), "input")
         self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
-        self._local.start()
-        partners.start(bids)
+        self._attendance.places += [self._local] if runs_here else []
+        self._scout.start(bids)
 
     def _announce_differences(self, runs_here: bool) -> None:
         self._sweep.announce_hidden_inputs()
@@ -90,18 +110,21 @@ class EachRunner:
             )
 
     def _show_progress(self) -> None:
+        attendance = self._attendance
         self._display.show_progress(
-            f"{self._workers.done} of {len(self._sweep.items)} done, {self._workers.failed} failed"
+            f"{attendance.done} of {len(self._sweep.items)} done, {attendance.failed} failed"
         )
         state = ""
         with suppress(Problem):  # the node is restarting
-            state = self._launch.report(done=self._workers.done, failed=self._workers.failed).state
+            state = self._launch.report(
+                done=self._attendance.done, failed=self._attendance.failed
+            ).state
         if state == "cancelled":
             raise Problem("job-cancelled", "the job was cancelled")
 
     def _stop(self, cause: BaseException) -> None:
         with self._display.lock:
-            self._workers.work_list.stop()
+            self._attendance.is_over.set()
         link = self._launch.link
         try:
             # The report comes first, since the node cancels a job whose line closes without one.
@@ -109,7 +132,7 @@ class EachRunner:
                 if isinstance(cause, KeyboardInterrupt):
                     link.call(CANCEL, prefix=link.job)
                 self._launch.report(
-                    done=self._workers.done, failed=self._workers.failed, closed=True
+                    done=self._attendance.done, failed=self._attendance.failed, closed=True
                 )
         finally:
             link.runs.close()
@@ -117,31 +140,32 @@ class EachRunner:
 
     def _print_interruption(self) -> None:
         link = self._launch.link
-        line = f"stopped after {format_count(self._workers.done, 'input')}"
+        line = f"stopped after {format_count(self._attendance.done, 'input')}"
         with suppress(Problem):  # the node has stopped
             # The runs that were just cancelled may still bill their last seconds.
             line += f", {describe_cost(link.call(SHOW, prefix=link.job))} so far"
         self._display.print_status(f"{line}; --resume does the rest")
-        self._launch.make_reporter().finish(self._workers.report, may_ask=False)
+        self._launch.make_reporter().finish(self._attendance.report, may_ask=False)
 
     def _print_summary(self) -> int:
         failed = self._sweep.list_unfinished()
         for item in failed:
             self._display.report_failed_input(item.text, item.failure)
-        line = f"{self._workers.done} of {len(self._sweep.items)} done"
-        if self._workers.runs_by_location:
+        line = f"{self._attendance.done} of {len(self._sweep.items)} done"
+        if self._attendance.runs_by_location:
             counts = ", ".join(
-                f"{count} {location}" for location, count in self._workers.runs_by_location.items()
+                f"{count} {location}"
+                for location, count in self._attendance.runs_by_location.items()
             )
             line += f" (ran {counts})"
         with suppress(Problem):  # the node has just stopped
             reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
             job = self._launch.report(
-                reason, done=self._workers.done, failed=len(failed), closed=True
+                reason, done=self._attendance.done, failed=len(failed), closed=True
             )
             line += f", {describe_cost(job)}"
         remedy = "; --resume runs only the failed inputs" if failed else ""
-        report = self._workers.report
+        report = self._attendance.report
         if report == Report():
             self._display.print_status(line + remedy)
             return 1 if failed else 0

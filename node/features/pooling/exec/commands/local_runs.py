@@ -1,31 +1,29 @@
 """Runs inputs of an attended `--each` on the user's own machine."""
 
 import os
+import queue
 import shutil
 import signal
 import subprocess
 import time
 from collections.abc import Collection, Sequence
 from contextlib import ExitStack, closing, suppress
-from functools import partial
 
 from econode.environments.choosing import choose
 from econode.exec import transfer
 from econode.exec.including import list_cache_variables
 from econode.exec.resuming import Item
-from econode.exec.sweep_notes import explain_failure
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
-from econode.folders.placing import Report
 from econode.folders.project import FileChanged
 from econode.formats.commands.manifest import Entry
-from econode.formats.commands.messages import STDERR, STDOUT, TERM_SECONDS
+from econode.formats.commands.messages import STDERR, STDOUT, Outcome
 from econode.machine.machine_size import count_cores, read_memory_bytes
-from node.features.pooling.exec.commands import inputs
+from econode.schemas.sweeps import SweepRun
+from node.features.pooling.exec.commands.attending import Attendance, Output, Place
+from node.features.pooling.exec.commands.own_processes import supervise
 from node.features.pooling.exec.commands.private_copies import PrivateCopy, Snapshot, has_bubblewrap
 from node.features.pooling.exec.commands.sweep import Sweep
-from node.features.pooling.exec.commands.work_list import HOME
-from node.features.pooling.exec.commands.workers import TIMED_OUT, Output, Workers
 
 _STOP_SECONDS = 5.0
 _INHERITED_VARIABLES = (
@@ -52,10 +50,11 @@ def _list_own_variables() -> dict[str, str]:
     return needed | {"LANG": "C.UTF-8"}
 
 
-class LocalRuns:
-    def __init__(self, sweep: Sweep, workers: Workers, cleanup: ExitStack) -> None:
+class LocalRuns(Place):
+    def __init__(self, sweep: Sweep, attendance: Attendance, cleanup: ExitStack) -> None:
+        super().__init__(None, "this machine", 0)
         self._sweep = sweep
-        self._workers = workers
+        self._attendance = attendance
         self._launch = sweep.launch
         self._options = sweep.launch.options
         self._display = sweep.launch.display
@@ -63,7 +62,7 @@ class LocalRuns:
         self._snapshot: Snapshot | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables()
-        self.slots = 0
+        self._idle_copies = queue.SimpleQueue[PrivateCopy]()
 
     def count_slots(self) -> int:
         # This machine may have other versions of the programs that --with brings.
@@ -78,6 +77,11 @@ class LocalRuns:
         self._own_variables |= list_cache_variables(self._launch.packer.shipment)
         self._activate_environment()
         self.slots = self._take_snapshot(self.count_slots(), has_partners)
+        for number in range(self.slots if self._snapshot else 0):
+            assert self._snapshot is not None
+            self._idle_copies.put(
+                self._cleanup.enter_context(closing(PrivateCopy(self._snapshot, number)))
+            )
 
     def _activate_environment(self) -> None:
         """Partners activate the command's environment even if the user has not, so runs here do."""
@@ -96,9 +100,9 @@ class LocalRuns:
     def shares_real_folder(self) -> bool:
         return bool(self.slots) and self._snapshot is None
 
-    def start(self) -> None:
-        for number in range(self.slots):
-            self._workers.start(HOME, partial(self._work_locally, number))
+    def start(self, runs: Sequence[SweepRun]) -> None:
+        for run in runs:
+            self._attendance.carry_out(self, run, self._run)
 
     def stop(self) -> None:
         with self._display.lock:
@@ -139,41 +143,37 @@ class LocalRuns:
         )
         return slots
 
-    def _work_locally(self, number: int) -> None:
-        if self._snapshot is None:
-            self._workers.process_items(HOME, "here", self._run_locally)
-            return
-        with closing(PrivateCopy(self._snapshot, number)) as copy:
-            self._workers.process_items(HOME, "here", partial(self._run_in_copy, copy))
+    def _run(self, item: Item, _: SweepRun, output: Output) -> Outcome:
+        if self._snapshot is None or item.is_local_only:
+            return self._execute(item, output)
+        copy = self._idle_copies.get()
+        try:
+            return self._run_in_copy(copy, item, output)
+        finally:
+            self._idle_copies.put(copy)
 
-    def _run_in_copy(self, copy: PrivateCopy, item: Item, output: Output) -> str:
-        if item.is_local_only:
-            return self._run_locally(item, output)
+    def _run_in_copy(self, copy: PrivateCopy, item: Item, output: Output) -> Outcome:
         launch = self._launch
         own = self._sweep.division.get_own(item.path).values()
         launcher = copy.prepare(self._sweep.division.get_entries(item.path), own)
-        exit_code = self._execute(item, output, launcher)
-        if self._workers.work_list.is_stopped:
-            return "it was interrupted"
-        if exit_code is None:
-            return TIMED_OUT
-        run = Run(launch.job, HOME, True, self._sweep.make_baseline(item), str(item.number))
+        outcome = self._execute(item, output, launcher)
+        if self._attendance.is_over.is_set():
+            return outcome
+        changes = copy.collect()  # also after a limit, so that the next run finds a clean copy
+        if outcome.exit_code is None:
+            return outcome
+        run = Run(launch.job, "", True, self._sweep.make_baseline(item), str(item.number))
         delivery = Delivery(launch.packer.shipment.project, run)
-        with self._workers.stop_if_undelivered(item):
-            delivery.deliver(copy.collect(), copy.download)
+        with self._attendance.stop_if_undelivered(item):
+            delivery.deliver(changes, copy.download)
             delivery.close()
-        return self._workers.conclude(delivery.report, exit_code)
+        return self._attendance.conclude(delivery.report, outcome)
 
-    def _run_locally(self, item: Item, output: Output) -> str:
-        exit_code = self._execute(item, output)
-        return TIMED_OUT if exit_code is None else explain_failure(exit_code, Report())
-
-    def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> int | None:
-        """Returns the exit code, or None at the time limit."""
-        argv, variables = inputs.fill_placeholders(self._options.argv, item.text, item.number)
+    def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
+        argv, variables = self._sweep.fill_command(item)
         with self._display.lock:
-            if self._workers.work_list.is_stopped:
-                return 128 + signal.SIGINT
+            if self._attendance.is_over.is_set():
+                return Outcome(128 + signal.SIGINT)
             process = subprocess.Popen(
                 [*launcher, *argv],
                 stdin=subprocess.DEVNULL,
@@ -184,15 +184,6 @@ class LocalRuns:
             )
             self._processes.add(process)
         try:
-            code = process.wait(self._options.time_limit_s or None)
-        except subprocess.TimeoutExpired:
-            for number in (signal.SIGTERM, signal.SIGKILL):
-                with suppress(ProcessLookupError, subprocess.TimeoutExpired):
-                    os.killpg(process.pid, number)
-                    process.wait(TERM_SECONDS)
-            return None
+            return supervise(process, self._options.time_limit_s, self._options.memory_bytes)
         finally:
             self._processes.discard(process)
-        if code < 0:  # killed by a signal, which shells report as 128 plus its number
-            code = 128 - code
-        return code

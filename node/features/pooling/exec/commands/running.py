@@ -77,10 +77,12 @@ def _run(options: Options, link: Link, consent: Consent) -> int:
     from node.features.pooling.exec.commands import detaching, each, inputs
     from node.features.pooling.exec.commands.sweep import Sweep
 
-    texts = inputs.read_inputs(options.each, options.argv)
-    with starting.open_launch(OpenJob(options, link, consent, len(texts))) as launch:
+    given = inputs.read_inputs(options.each, options.argv, options.has_columns)
+    for hint in inputs.list_hints(options.argv, given, options.has_columns):
+        link.display.print_status(hint)
+    with starting.open_launch(OpenJob(options, link, consent, len(given))) as launch:
         with launch.fail_job_on_error():
-            sweep = Sweep(launch, texts)
+            sweep = Sweep(launch, given)
         with closing(sweep):
             if options.is_detached:
                 with launch.fail_job_on_error():

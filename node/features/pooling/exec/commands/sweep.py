@@ -5,12 +5,19 @@ Every run starts from the same files, in a copy of its own. `dividing` says whic
 
 import os
 import signal
+import time
 from collections.abc import Collection, Sequence
 
 from econode.exec import routes
+from econode.exec.chaining import pass_followers
+from econode.exec.following import fetch_earlier, resolve_after
 from econode.exec.launch import Launch
+from econode.exec.remote import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.resuming import Item, ResumeLog, name_topic
+from econode.exec.returning import find_root
 from econode.folders.baseline import Baseline
+from econode.formats.commands.messages import Done
+from econode.formats.commands.queue_messages import Add
 from econode.schemas.commands import CommandBid
 from node.commands.common import shorten
 from node.features.pooling.exec.commands import inputs
@@ -33,36 +40,84 @@ class Sweep:
 
     division: Division
 
-    def __init__(self, launch: Launch, texts: Sequence[str]) -> None:
+    def __init__(self, launch: Launch, given: Sequence[inputs.Input]) -> None:
         self.launch = launch
         self.cores = launch.options.cores or 1
-        self.items = [Item(number, text) for number, text in enumerate(texts, 1)]
-        first_argv, _ = inputs.fill_placeholders(launch.options.argv, texts[0], 1)
-        self.program = first_argv[0]
+        self.items = [Item(number, *each) for number, each in enumerate(given, 1)]
+        self.program = self.fill_command(self.items[0])[0][0]
+        self._resumed = ""
         self.resume_log = ResumeLog(os.getcwdb(), name_topic(launch.options, launch.consent.token))
         if launch.options.resumes:
-            self._require_fetched()
+            self._fetch_resumed()
         else:
             self.resume_log.clear()
+        if launch.options.after is not None:
+            resolve_after(launch)
         self.resume_log.skip_finished(self.items)
 
     def close(self) -> None:
         self.resume_log.close()
 
-    def _require_fetched(self) -> None:
-        """Refuse to run inputs again whose results may wait at a seller."""
-        if not (job := self.resume_log.find_detached()):
+    def _fetch_resumed(self) -> None:
+        """Deliver the results of the last detached try, since only delivered inputs are skipped."""
+        unfetched = self.resume_log.find_detached()
+        if not (id_ := unfetched or self.resume_log.find_fetched()):
             return
         try:
-            self.launch.link.call(routes.SWEEP, prefix=job)
+            job = self.launch.link.call(routes.SHOW, prefix=id_)
+            self.launch.link.call(routes.SWEEP, prefix=id_)
         except Problem as problem:
             if problem.type == "not-found":  # nothing can be fetched any more
                 return
             raise
-        job = shorten(job)
-        detail = f"the detached job {job} has these inputs, and its results are not all here"
-        remedy = f"wait for it or cancel it, and then run: econode job fetch {job}"
-        raise Problem("invalid-request", detail, where="--resume", remedy=remedy)
+        self._resumed = short_id = shorten(id_)
+        if not unfetched:
+            return
+        if job.state != "running":
+            self.launch.display.print_status(f"first, the results of job {short_id}:")
+            fetch_earlier(self.launch, id_)
+        if self.resume_log.find_detached():
+            detail = (
+                f"the detached job {short_id} has these inputs, and its results are not all here"
+            )
+            remedy = f"wait for it, or run: econode job cancel {short_id}"
+            raise Problem("invalid-request", detail, where="--resume", remedy=remedy)
+
+    def take_over_followers(self) -> None:
+        """Call this once the job is detached, or has succeeded."""
+        if self._resumed:
+            link = self.launch.link
+            project = self.launch.open_project(os.fsencode(find_root(link, self._resumed)))
+            pass_followers(link, project, self._resumed, self.launch.job)
+
+    def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
+        argv = self.launch.options.argv
+        return inputs.fill_placeholders(argv, item.text, item.number, item.columns)
+
+    def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
+        """An input's words and variables, as a member of an array has them. Those of --env win."""
+        argv, variables = self.fill_command(item)
+        names = variables.keys() - self.launch.options.variables.keys()
+        pairs = {os.fsencode(name): os.fsencode(variables[name]) for name in sorted(names)}
+        return tuple(map(os.fsencode, argv)), pairs
+
+    def buy_array(
+        self, array: RemoteCommand, bid: CommandBid, common: bytes, included: bytes
+    ) -> None:
+        options = self.launch.options
+        order = self.launch.orders.make_order(
+            array.seller,
+            options.argv,
+            {"PYTHONUNBUFFERED": "1"} if options.is_detached else {},
+            manifests=(common,),
+            included=included,
+            cores=self.cores,
+            is_array=True,
+            is_one_of_many=True,
+            follows=self.launch.chain is not None,
+            awaits_recovery=options.is_detached,
+        )
+        array.buy(order, min(bid.cores, self.cores * len(self.list_unfinished())), options)
 
     def list_unfinished(self) -> list[Item]:
         return [item for item in self.items if not item.has_succeeded]
@@ -117,3 +172,14 @@ class Sweep:
         if not (self.division.hides_inputs or unsent):
             return whole
         return whole.narrow(self.division.get_entries(item.path).keys() - unsent)
+
+
+def await_array(array: RemoteCommand) -> None:
+    """Wait until the seller has stored an array's order."""
+    deadline_s = time.monotonic() + 2 * CONNECT_TIMEOUT_SECONDS
+    while not array.seller.ask(Add(array.run, (), is_last=False), Done).is_taken:
+        if problem := array.find_problem():
+            raise problem
+        if time.monotonic() > deadline_s:
+            remedy = "check the budget, and the credits in `econode status`"
+            raise array.seller.make_problem("the order has not reached it", remedy)

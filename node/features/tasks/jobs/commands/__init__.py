@@ -15,6 +15,7 @@ from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
     from econode.schemas.jobs import JobShown
+    from node.client.client import NodeClient
 
 JobArgument = Annotated[
     str,
@@ -35,6 +36,7 @@ _LIST_COLUMNS = (
     "name",
     "state",
     "partner",
+    "waits",
     "duration",
     "exit",
     "done",
@@ -43,7 +45,7 @@ _LIST_COLUMNS = (
     "paid",
     "begun",
 )
-_OPTIONAL_COLUMNS = ("begun", "paid", "duration", "left", "partner")
+_OPTIONAL_COLUMNS = ("begun", "paid", "duration", "left", "partner", "waits")
 _BID_NOTE = re.compile(r"(winning bid|no bid|bid) of (.*)", re.DOTALL)
 
 app = common.make_app("""Follow and cancel jobs.
@@ -81,12 +83,17 @@ def _show(
 ) -> None:
     """Show a job's progress and cost, and a command's bids, CPU and memory.
 
+    For a sweep, it lists each input with its machine, exit code, time and memory.
+
     \b
     Example:
       econode job show 3f9a
     """
+    import msgspec
+
     from econode.schemas.commands import CommandUsage
     from node.features.pooling.exec.routes import USAGE
+    from node.features.tasks.jobs.commands.input_list import list_inputs, render_inputs
     from node.features.tasks.jobs.commands.last_job import find_last_job
     from node.features.tasks.jobs.commands.usage_text import describe_usage
     from node.features.tasks.jobs.routes import SHOW
@@ -94,6 +101,7 @@ def _show(
 
     prefix = job or find_last_job(home)
     usage = CommandUsage(obstacle="")
+    inputs = []
     with open_client(home) as client:
         shown = client.call(SHOW, prefix=prefix)
         if shown.command and not json:
@@ -101,42 +109,78 @@ def _show(
                 usage = client.call(USAGE, prefix=shown.id)
             except Problem as problem:  # the token lacks the right, or the node is older
                 usage = CommandUsage(obstacle=problem.detail)
-    _print_job(shown, json, describe_usage(usage))
+        if shown.kind == "exec" and not shown.command:
+            inputs = list_inputs(client, shown.id)
+    document = msgspec.to_builtins(shown) | {"inputs": inputs} if inputs else shown
+    show(
+        document, json, lambda: [*_render_job(shown, describe_usage(usage)), *render_inputs(inputs)]
+    )
 
 
 @app.command("cancel")
-def _cancel(job: JobArgument, home: HomeOption = None, json: JsonOption = False) -> None:
-    """Cancel a job and its open tasks.
+def _cancel(
+    jobs: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="ID...", help="Ids, or prefixes of 4 digits or more.", parser=read_id
+        ),
+    ],
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Cancel jobs and their open tasks.
 
     A task that a seller has begun costs a share of its price. A machine's owner can also cancel a
-    guest's job from `econode queue`: it gets TERM, and is killed a minute later.
+    guest's job from `econode queue`: it gets TERM, and is killed a minute later. With several ids,
+    --json prints a list, and an id that fails does not spare the others.
 
     \b
     Example:
-      econode job cancel 3f9a
+      econode job cancel 3f9a 62ee
     """
+    from node.problem import Problem
+
+    documents = []
+    lines = []
+    problems = []
+    with open_client(home) as client:
+        for job in dict.fromkeys(jobs):
+            try:
+                document, text = _cancel_one(client, job, is_brief=len(jobs) > 1)
+                documents.append(document)
+                lines += text
+            except Problem as problem:
+                problems.append(problem)
+    if problems:  # --json prints only the error, so that names the rest
+        if lines and not json:
+            show(None, False, lambda: lines)
+        problems[0].detail = "; ".join([*(x.detail for x in problems), *(lines if json else ())])
+        raise problems[0]
+    show(documents if len(jobs) > 1 else documents[0], json, lambda: lines)
+
+
+def _cancel_one(client: "NodeClient", job: str, is_brief: bool) -> tuple[object, list[str]]:
+    """The document for --json, and the lines for a person. Raises Problem."""
     from node.commands.queues import cancel_guest
     from node.features.tasks.jobs.routes import CANCEL, SHOW
     from node.problem import Problem
 
-    with open_client(home) as client:
-        try:
-            was_cancelled = client.call(SHOW, prefix=job).state == "cancelled"
-            shown = client.call(CANCEL, prefix=job)
-        except Problem as problem:
-            queue = cancel_guest(client, job) if problem.status == 404 else None
-            if queue is None:
-                raise
-            text = f"cancelled the guest's job {shorten(job)}"
-            if any(guest.started for guest in queue.jobs if guest.job.startswith(job)):
-                text += "; it gets TERM now, and is killed after a minute"
-            show(queue, json, lambda: [text])
-            return
+    try:
+        was_cancelled = client.call(SHOW, prefix=job).state == "cancelled"
+        shown = client.call(CANCEL, prefix=job)
+    except Problem as problem:
+        queue = cancel_guest(client, job) if problem.status == 404 else None
+        if queue is None:
+            raise
+        text = f"cancelled the guest's job {shorten(job)}"
+        if any(guest.started for guest in queue.jobs if guest.job.startswith(job)):
+            text += "; it gets TERM now, and is killed after a minute"
+        return queue, [text]
     if was_cancelled or shown.state != "cancelled":
-        text = f"job {shorten(shown.id)} has already ended ({shown.state}); nothing was changed"
-        show(shown, json, lambda: [text])
-    else:
-        _print_job(shown, json)
+        return shown, [
+            f"job {shorten(shown.id)} has already ended ({shown.state}); nothing was changed"
+        ]
+    return shown, [f"cancelled job {shorten(shown.id)}"] if is_brief else _render_job(shown)
 
 
 def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
@@ -149,7 +193,7 @@ def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
     return common.render_table(columns, cells, _OPTIONAL_COLUMNS)
 
 
-def _print_job(job: "JobShown", json: bool, usage: Sequence[tuple[str, object]] = ()) -> None:
+def _render_job(job: "JobShown", usage: Sequence[tuple[str, object]] = ()) -> list[str]:
     pairs: list[tuple[str, object]] = [
         (name, value) for name, value in _describe(job).items() if value is not None
     ]
@@ -161,7 +205,7 @@ def _print_job(job: "JobShown", json: bool, usage: Sequence[tuple[str, object]] 
     pairs += usage
     for note in job.notes:
         pairs += _label_note(note)
-    show(job, json, lambda: common.render_pairs(pairs))
+    return list(common.render_pairs(pairs))
 
 
 def _label_note(note: str) -> list[tuple[str, object]]:
@@ -182,14 +226,15 @@ def _describe(job: "JobShown") -> dict[str, object]:
         "name": job.name,
         "kind": job.kind,
         "state": _describe_state(job),
+        "after": job.after and shorten(job.after),
         "partner": _name_partners(job),
         "duration": _format_time(_compute_duration_ms(job)),
         "exit": job.command and job.command.exit_code,
         "done": None if job.command else done,
         "failed": None if job.command else job.failed,
         "folder": job.command and job.command.folder,
-        "last failure": job.reason or None,
-        "waits": job.waits or None,
+        "last failure": name_peers_in(job.reason) or None,
+        "waits": name_peers_in(job.waits) or None,
         "left": job.left_ms and _format_time(job.left_ms),
         "tasks": None if job.command else f"{job.tasks}, {job.open_tasks} open",
         "paid": format_cost(job.cost),
@@ -230,7 +275,7 @@ def _format_time(ms: int) -> str:
 
 def _describe_state(job: "JobShown") -> str:
     if job.state == "running":
-        return job.run_state or job.state
+        return job.chain or job.run_state or job.state
     return f"{job.state}, unfetched" if job.unfetched else job.state
 
 

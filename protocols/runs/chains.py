@@ -1,0 +1,58 @@
+"""Computes the files from which a job starts when it follows others.
+
+A job *inherits* the changes of its *predecessors*: the job that it follows, the one that this
+follows, and so on. They are laid over the project as it was sent with the follower.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from econode.formats.commands.manifest import Entry, Kind, describe_version, list_parents
+from econode.project.filtering import is_version_control
+
+
+class Inheritance(NamedTuple):
+    """The last change to each path, and the paths with versions of which none is clearly last."""
+
+    changes: dict[bytes, Entry]
+    conflicts: list[bytes]
+
+
+def merge(jobs: Sequence[Iterable[Entry]], edited: Mapping[bytes, bytes]) -> Inheritance:
+    """Combine the predecessors' changes. `jobs` has those of all runs of each, the oldest job
+    first.
+
+    `edited` has the follower's version of each path that has changed at home since a predecessor
+    was sent. That is a conflict, unless it is just what a predecessor has delivered.
+    """
+    changes: dict[bytes, Entry] = {}
+    conflicts = set[bytes]()
+    delivered = set[bytes]()
+    for entries in jobs:
+        own: dict[bytes, Entry] = {}
+        for entry in entries:
+            if is_version_control(entry.path):  # such changes never come back either
+                continue
+            version = describe_version(entry)
+            if describe_version(own.setdefault(entry.path, entry)) != version:
+                conflicts.add(entry.path)
+            if edited.get(entry.path) == version:
+                delivered.add(entry.path)
+        changes |= own
+    conflicts |= (changes.keys() & edited.keys()) - delivered
+    return Inheritance(changes, sorted(conflicts))
+
+
+def lay_over(base: Mapping[bytes, Entry], changes: Iterable[Entry]) -> dict[bytes, Entry]:
+    """A project's entries after the changes. A folder stays as long as it has content."""
+    changed = {entry.path: entry for entry in changes}
+    leaves = {path for path, entry in changed.items() if entry.kind in (Kind.FILE, Kind.LINK)}
+    entries = {
+        path: entry
+        for path, entry in {**base, **changed}.items()
+        if entry.kind is not Kind.DELETED and leaves.isdisjoint(list_parents(path))
+    }
+    for folder in {path.rpartition(b"/")[0] for path in entries} - {b""}:
+        for path in (folder, *list_parents(folder)):
+            entries[path] = Entry(path, Kind.FOLDER)
+    return entries
