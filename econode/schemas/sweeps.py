@@ -31,7 +31,7 @@ class SweepArray(Answer, frozen=True, forbid_unknown_fields=True):
     manifests: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=8)]
 
 
-class SweepPlan(Answer, frozen=True, forbid_unknown_fields=True):
+class SweepPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A detached `exec --each` in the project `folder`. Each input reserves `cores`.
 
     With `may_retry`, an input that its machine has failed may begin again on another.

@@ -21,6 +21,7 @@ NAMES = (
     "study",
     "lab",
     "paper",
+    "inputs",
 )
 
 
@@ -51,6 +52,7 @@ def jobs(
       econode bench jobs batch --full
     """
     from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair, study
+    from devnet.bench.jobs.many_inputs import run_inputs
     from devnet.bench.jobs.paper import run_paper
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.jobs.shared_machines import run_lab
@@ -62,7 +64,7 @@ def jobs(
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
     runs |= {"overnight": overnight.run_overnight, "study": study.run_study, "lab": run_lab}
-    runs |= {"paper": run_paper}
+    runs |= {"paper": run_paper, "inputs": run_inputs}
     recorder = Recorder("jobs", {})
     chosen = [name] if name else list(NAMES)
     skipped = []

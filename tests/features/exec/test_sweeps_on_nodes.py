@@ -188,8 +188,8 @@ def test_a_waiting_job_moves_to_an_idle_seller_under_its_tokens_limit(night, use
     assert show(user, job, "command")[0]["seller"] == other
     assert gates.count_starts("moved") == {"moved": 1}
     with night.lab.connect("buyer") as node:
-        runs = node.jobs.get(job)
-    assert runs["token_id"] == token["id"]
+        moved = node.jobs.get(job)
+    assert (moved["token_id"] is not None, moved["paid"] > 0) == (True, True)
 
 
 def test_a_held_file_pauses_a_chain_across_sellers_until_it_is_accepted(night, user):

@@ -25,8 +25,8 @@ pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 class Pair(Lab):
     """Two nodes of the old release. Each user has a project, and types its node's release."""
 
-    def __init__(self, folder):
-        old = unpack_release("58f1d4d9", folder)
+    def __init__(self, folder, commit="58f1d4d9"):
+        old = unpack_release(commit, folder)
         super().__init__(folder, list(PARTNERS), {"PYTHONPATH": str(old), "PYTHONSAFEPATH": "1"})
         self.releases = dict.fromkeys(self.names, old)
         self.projects = {name: folder / f"project-{name}" for name in self.names}
@@ -36,7 +36,7 @@ class Pair(Lab):
             for stem in "ab":
                 (project / f"{stem}.txt").write_text(stem)
 
-    def run(self, name, *words):
+    def run(self, name, *words, code=0):
         variables = {
             "PYTHONPATH": str(self.releases[name]),
             "PATH": os.defpath,
@@ -46,7 +46,7 @@ class Pair(Lab):
         command = [sys.executable, "-m", "node.cli", *words]
         options = {"input": "", "capture_output": True, "text": True, "timeout": 120}
         done = subprocess.run(command, cwd=self.projects[name], env=variables, **options)
-        assert done.returncode == 0, done.stderr
+        assert done.returncode == code, done.stderr
         return done.stdout + done.stderr
 
     def get(self, name, path):

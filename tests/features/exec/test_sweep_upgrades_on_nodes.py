@@ -1,0 +1,97 @@
+"""Sweeps and queued jobs of release 0.5.0 outlast the upgrade of their buyer and their seller."""
+
+import re
+from contextlib import closing
+
+import pytest
+
+from devnet.bench.jobs.gates import SCRIPT, Gates
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, Pair
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+
+
+@pytest.fixture
+def pair(tmp_path):
+    with closing(Pair(tmp_path, "b35c80f9")) as pair:
+        pair.pair()
+        yield pair
+        assert pair.count_burned() == 0
+
+
+def sweep(pair, buyer, names, script, *options, code=0):
+    (pair.projects[buyer] / "inputs").write_text("\n".join(names))
+    words = "exec", "-y", "--each", "inputs", *options, "--", "sh", "-c", script
+    return pair.run(buyer, *words, code=code)
+
+
+def find_job(text):
+    return re.search(r"job (\w{12})", text)[1]
+
+
+def trade_both_ways(pair):
+    for buyer in PARTNERS:
+        partner = pair.type(PARTNERS[buyer], "id")["peer_id"]
+        sweep(pair, buyer, "pq", "echo $0 >$0.csv", "--on", partner)
+        job = find_job(sweep(pair, buyer, "rs", "echo $0 | tee $0.csv; [ $0 = r ]", "--detach"))
+        pair.run(buyer, "job", "wait", job, code=1)
+        assert "s\n" in pair.run(buyer, "job", "logs", job)
+        assert "failed: s: exit code 1" in pair.run(buyer, "job", "fetch", job)
+        assert [pair.read(buyer, f"{name}.csv") for name in "pqr"] == ["p\n", "q\n", "r\n"]
+
+
+def test_unfinished_work_outlasts_each_sides_upgrade(pair):
+    """Each node buys and sells, so the first upgrade meets an old buyer and an old seller."""
+    gates = Gates(pair.folder)
+    jobs = {}
+    for buyer, seller in PARTNERS.items():
+        cores = pair.get(seller, "queue")["own"]["cores"]
+        names = [f"{buyer}{number}" for number in range(4)]
+        options = "--detach", "--retry", "--cores", str(cores)
+        jobs[buyer] = [find_job(sweep(pair, buyer, names, SCRIPT, *options))]
+        wait_until(lambda buyer=buyer: gates.list_waiting(f"{buyer}0"), "the first start", 60)
+        gates.open(f"{buyer}0")
+        wait_until(lambda buyer=buyer: gates.list_waiting(f"{buyer}1"), "the second start", 60)
+        jobs[buyer].append(pair.detach(buyer, "echo once >>queued.csv", cores))
+
+    pair.restart_as_new("bob")
+    gates.open("ann1")
+    gates.open("bob1")
+    pair.restart_as_new("ann")
+    for buyer, (swept, queued) in jobs.items():
+        wait_until(
+            lambda buyer=buyer, swept=swept: (
+                gates.open() or pair.get(buyer, f"jobs/{swept}")["state"] != "running"
+            ),
+            "the sweep's end",
+            120,
+        )
+        pair.wait_done(buyer, queued)
+        assert "4 of 4 done" in pair.run(buyer, "job", "fetch", "--all")
+        assert pair.read(buyer, "queued.csv") == "once\n"
+        assert [pair.read(buyer, f"{buyer}{number}.txt") for number in range(4)] == ["ok\n"] * 4
+        assert gates.count_starts(f"{buyer}0").total() <= 1
+        assert gates.count_starts(f"{buyer}3").total() <= 1
+
+
+def test_the_releases_trade_sweeps_both_ways(pair):
+    pair.restart_as_new("bob")
+    trade_both_ways(pair)
+    first = pair.detach("bob", "echo 1 >first.csv")
+    after = "exec", "-y", "--detach", "--after", first, "cp", "first.csv", "second.csv"
+    assert "--after" in pair.run("bob", *after, code=125)
+
+
+def test_a_new_command_works_with_its_node_before_that_is_restarted(pair):
+    job = find_job(sweep(pair, "ann", "ab", "echo $0 | tee $0.csv", "--detach"))
+    pair.releases["ann"] = ROOT
+    pair.wait_done("ann", job)
+    assert "a\n" in pair.run("ann", "job", "logs", job)
+    pair.run("ann", "job", "show", job)
+    assert "2 of 2 done" in pair.run("ann", "job", "fetch", job)
+    job = find_job(sweep(pair, "ann", "cd", "echo $0 >$0.csv", "--detach"))
+    pair.wait_done("ann", job)
+    assert "2 of 2 done" in pair.run("ann", "job", "fetch", job)
+    assert "restart" in sweep(pair, "ann", "ef", "true", code=125)
