@@ -71,6 +71,7 @@ class Placement:
             array.is_suspect |= self._views[array].pause is Pause.FAULT
         for array in self._sweep.arrays:
             self._leave_if_unreachable(array)
+            self._end_if_unneeded(array)
             self._leave_if_bad(array)
         if self._sweep.is_attended:
             self._deal_as_room_comes()
@@ -157,6 +158,11 @@ class Placement:
             if leaving:
                 sweep.take_back(array, leaving)
                 array.remark = UNREACHABLE
+
+    def _end_if_unneeded(self, array: Array) -> None:
+        """An absent seller that has nothing left to do must not keep the sweep from its end."""
+        if self._views[array].unreachable_s >= REST_SECONDS and not array.has_ended:
+            array.is_abandoned |= not self._sweep.list_unfinished(array) and self.may_close(array)
 
     def _leave_if_bad(self, array: Array) -> None:
         view = self._views[array]
@@ -326,12 +332,17 @@ class Placement:
     # --- for the user -----------------------------------------------------------------------------
 
     def explain_standstill(self, array: Array) -> str | None:
-        """Why the unfinished inputs of a place do not get on; None if they do."""
+        """Why the inputs that a place has, or that wait for it, do not get on; None if they do."""
         view = self._views[array]
-        if array.has_ended or array.is_direct or not self._sweep.list_unfinished(array):
+        sweep = self._sweep
+        is_awaited = array.takes_more and not (sweep.is_attended or self._can_take(array))
+        is_awaited = is_awaited and any(sweep.may_run(index, array) for index in sweep.unplaced)
+        if array.has_ended or array.is_direct or not (is_awaited or sweep.list_unfinished(array)):
             return None
         if not view.is_reachable:
             return UNREACHABLE if view.reason else None  # else it has not been asked yet
+        if is_awaited and not array.tally.started:
+            return view.reason or "it takes no further inputs now"
         is_waiting = array.tally.waiting and (view.pause or not array.tally.started)
         return (view.reason or None) if is_waiting or view.is_frozen else None
 

@@ -25,6 +25,7 @@ from econode.formats.commands.queue_messages import Tally
 HOME = b""
 """Stands for the buyer's own machine, where others have a key."""
 ANYWHERE = -1
+FORGOTTEN = Outcome(failure="the partner no longer has it")
 
 
 class Ending(msgspec.Struct, frozen=True, array_like=True, gc=False):
@@ -69,6 +70,8 @@ class Array(msgspec.Struct, eq=False):
     done: int = 0
     failed: int = 0
     """The endings that the buyer has seen there, also of inputs that have moved on."""
+    forgotten: int = 0
+    """Of the `failed`, those whose runs the seller had dropped. Its tally knows how they ended."""
     is_suspect: bool = False
     """Whether its machine has had a fault, and no input has ended by itself there since."""
     is_abandoned: bool = False
@@ -158,8 +161,8 @@ class SweepRecord(msgspec.Struct, eq=False):
         for array in self.arrays:
             unknown = len(self.list_unfinished(array))
             # Only the tally tells of the last inputs, if the seller has left before it was asked.
-            unsurveyed = min(array.successes - array.done, unknown) if array.has_ended else 0
-            done += array.done + unsurveyed
+            unseen = array.forgotten + (unknown if array.has_ended else 0)
+            done += array.done + min(array.successes - array.done, unseen)
             unfinished += 0 if array.has_ended else unknown
         return done, self.count - done - unfinished
 
@@ -226,6 +229,7 @@ class SweepRecord(msgspec.Struct, eq=False):
                 returned.append(index)
             else:
                 self.endings[index] = ending
+                array.forgotten += outcome is FORGOTTEN
         self.take_back(array, returned)
         if self.is_attended:
             ended = outcomes.keys() - set(returned)

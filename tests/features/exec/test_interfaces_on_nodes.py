@@ -21,6 +21,7 @@ from packaging.requirements import Requirement
 import econode
 from econode import async_commands, commands
 from econode.formats.commands.messages import Done, Forget
+from econode.formats.commands.queue_messages import Follow, Following
 from econode.machine.package_index import find_uv
 from node.features.pooling.exec.commands.running import open_link
 from node.home.folder import Home
@@ -168,6 +169,9 @@ def test_a_shell_under_a_token_gets_json_and_stays_within_its_rights(lab, user, 
             link.job = spent["job"]
             with pytest.raises(Problem, match="only the node's owner"):
                 link.make_seller(spent["partner"]).ask(Forget(bytes(user.folder)), Done)
+            follow = Follow(bytes(16), 1, after=((bytes.fromhex(owners["job"].ljust(64, "0")), 1),))
+            with pytest.raises(Problem, match="only the node can pass on"):
+                link.make_seller(spent["partner"]).ask(follow, Following)
     with pytest.raises(econode.CommandFailed, match="typo"):
         commands.fetch(owners["job"], accept=["typo"])
     user.variables["ECONODE_TOKEN"] = ""

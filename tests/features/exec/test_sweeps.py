@@ -7,6 +7,7 @@ import time
 from collections import Counter, defaultdict
 from contextlib import closing
 from types import SimpleNamespace
+from unittest.mock import AsyncMock, Mock
 
 import msgspec
 import pytest
@@ -24,9 +25,10 @@ from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import Pause, Tally
 from node.features.pooling.exec.commands.own_processes import supervise
 from node.features.pooling.exec.shepherd import Shepherd
+from node.features.pooling.exec.sweeps import Sweeps
 from protocols.runs.pausing import FAULTS_MAX, Brake
 from protocols.runs.placing import Placement, View
-from protocols.runs.sweeps import Array, SweepRecord, deal
+from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord, deal
 
 FULL_DISK = Outcome(failure="its disk is full", has_begun=False)
 LOST = Outcome(failure="its node has stopped", is_lost=True)
@@ -168,6 +170,38 @@ def test_a_record_of_release_0_5_0_is_read():
     stored = {"job": bytes(32), "folder": b"", "count": 3, "cores": 1, "batch_size": 9}
     sweep = msgspec.convert(stored | {"arrays": [array], "pinned": []}, SweepRecord)
     assert (sweep.count_results(), sweep.may_repeat) == ((2, 1), False)
+    sweep.note_outcomes(sweep.arrays[0], {0: FORGOTTEN, 1: FORGOTTEN, 2: Outcome(1)})
+    assert sweep.count_results() == (2, 1)
+
+
+def test_an_absent_seller_that_has_done_its_share_ends_with_the_others():
+    two = Two()
+    two.views[two.bad] = View(unreachable_s=60)
+    for array in two.sweep.arrays:
+        assert not two.bad.is_abandoned
+        two.sweep.note_outcomes(array, dict.fromkeys(array.inputs, Outcome(0)))
+        two.look().decide()
+    assert (two.bad.is_abandoned, two.good.is_abandoned) == (True, False)
+
+
+def test_inputs_that_no_seller_takes_name_the_one_that_they_wait_for():
+    two = Two()
+    two.sweep.note_outcomes(two.good, dict.fromkeys(two.good.inputs, Outcome(0)))
+    two.good.tally = Tally(done=20)
+    two.views[two.good].has_files = None
+    two.bad.has_ended = True
+    two.sweep.note_outcomes(two.bad, {0: FULL_DISK})
+    two.look().decide()
+    assert two.look().explain_standstill(two.good) == "it takes no further inputs now"
+
+
+async def test_a_sweep_cancels_no_sale_of_another_job():
+    two = Two()
+    two.bad.is_abandoned = True
+    runs = Mock(find=lambda _: SimpleNamespace(job=b"another", is_cancelled=False))
+    sweeps = Sweeps(SimpleNamespace(services=defaultdict(lambda: Mock(runs=runs))))
+    await sweeps._follow_sale(AsyncMock(sweep=two.sweep), two.bad)
+    assert (runs.cancel.called, two.bad.has_ended) == (False, True)
 
 
 def test_inputs_are_dealt_by_weight_as_far_as_there_is_room():

@@ -209,6 +209,20 @@ def test_a_held_file_pauses_a_chain_across_sellers_until_it_is_accepted(night, u
     assert (user.folder / "c.csv").read_text().split() == ["2", "1", "2"]
 
 
+def test_a_follower_is_fetched_while_its_predecessors_seller_is_off(night, user):
+    ids = night.lab.peer_ids
+    first = start(user, "echo 1 >a.csv", "--on", ids["two"])
+    second = start(user, "cp a.csv b.csv", "--after", first, "--on", ids["one"])
+    user.type("job", "wait", second)
+    night.switch_off("two")
+    try:
+        user.type("job", "fetch", second)
+    finally:
+        night.switch_on("two")
+        night.lab.wait_trading("two")
+    assert [(user.folder / name).read_text() for name in ("a.csv", "b.csv")] == ["1\n"] * 2
+
+
 def test_a_conflict_pauses_a_chain_at_one_seller_and_a_fetch_merges_the_lines(night, user):
     on = "--on", night.lab.peer_ids["one"]
     (user.folder / "all.log").touch()

@@ -146,11 +146,10 @@ def test_hints(read, data, command, has_columns, expected):
 
 
 @pytest.mark.parametrize("word", ["{1}", '"{v}"', "'{v}'", '"$(printf %s {1})"', "{it's}"])
-@pytest.mark.parametrize("convert", [dict, lambda columns: columns])
-def test_a_hostile_value_stays_one_argument_in_a_script(read, tmp_path, word, convert):
+def test_a_hostile_value_stays_one_argument_in_a_script(read, tmp_path, word):
     [(text, columns)] = read(write([["v", "it's"], [HOSTILE, HOSTILE]]), "{v}")
     script = f"v=own; printf '[%s]' {word} ${{1}} ${{v}}"
-    argv, variables = fill_placeholders(["sh", "-c", script, "sh", "x"], text, 1, convert(columns))
+    argv, variables = fill_placeholders(["sh", "-c", script, "sh", "x"], text, 1, columns)
     output = subprocess.check_output(argv, env=variables, cwd=tmp_path, text=True)
     assert (output, (tmp_path / "x").exists()) == (f"[{HOSTILE}][x][own]", False)
 

@@ -44,7 +44,7 @@ class AskedSeller:
         deadline = trio.current_time() + _OUTAGE_SECONDS
         while True:
             try:
-                return await self._purchases.forward_request(self.key, self._job, request)
+                return await self._purchases.ask_seller(self.key, self._job, request)
             except Problem as problem:
                 if problem.type != "seller-away" or trio.current_time() > deadline:
                     raise

@@ -34,6 +34,7 @@ from econode.formats.commands.messages import (
     Poll,
     Progress,
 )
+from econode.formats.commands.queue_messages import Follow
 from econode.formats.commands.states import RunState
 from econode.formats.direct_packs import MS_MAX, Head, decode_input, encode_input
 from econode.formats.pack_format import InvalidPack
@@ -178,8 +179,7 @@ class CommandPurchases:
                 await self._check_and_record_order(purchase, job)
             pieces = await self._purchases.buy(purchase)
         except Problem as problem:
-            may_go_elsewhere = job.is_moving and purchase.bought is None
-            if problem.type != "cancelled" and not may_go_elsewhere:
+            if problem.type != "cancelled" and not job.is_moving:  # else `Mover` decides
                 failed = Outcome(failure=problem.detail)
                 self._record_outcome(job, purchase.seller, purchase.id, failed)
             raise
@@ -284,9 +284,13 @@ class CommandPurchases:
         return JobCover(min((ms for ms in times if ms is not None), default=None))
 
     async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
-        self._note_request(job, request)
+        """Answer a client's request from the depot, or else by its seller. Raises Problem."""
         if (collected := await self._depot.answer(job.record.id, request)) is not None:
             return collected
+        return await self.ask_seller(seller, job, request)
+
+    async def ask_seller(self, seller: bytes, job: Job, request: bytes) -> bytes:
+        self._note_request(job, request)
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
         ask = partial(self._node.services[Channel].ask, seller, job.record.id, request)
@@ -330,11 +334,13 @@ def _has_moved(job: Job, run: bytes, outcome: Outcome) -> bool:
 
 
 def _confine_request(data: bytes, cache: int) -> bytes:
-    """Keep a token from deleting what is not its own. A seller knows only the account."""
+    """Keep a token away from what is not its own. A seller knows only the account."""
     try:
         request = messages.decode(data, messages.Request)
     except InvalidBytes as error:
         raise Problem("invalid-request", str(error)) from None
+    if isinstance(request, Follow):  # it names other jobs, whose owner only `Chains` checks
+        raise Problem("not-own-work", "only the node can pass on a job's files", status=403)
     if not isinstance(request, messages.Forget):
         return data
     if not request.is_cache_only:

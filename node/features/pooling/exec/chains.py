@@ -51,6 +51,7 @@ _REMIND_SECONDS = 3_600.0
 """A seller ends a follower of which it has heard nothing for two weeks."""
 _RETRY_SECONDS = 3.0
 _TELL_SECONDS = 10.0
+_OVERDUE_SECONDS = 60.0
 
 
 class Stage(StrEnum):
@@ -88,6 +89,7 @@ class Chains:
         self._chains: dict[bytes, Chain] = {}
         self._due_at: dict[object, float] = {}
         """When to try next: by chain for its merge, and by chain and sale for its seller."""
+        self._overdue_at: dict[object, float] = {}
         self._troubles: dict[object, str] = {}
         self._threads = trio.CapacityLimiter(8)
         self._collector.awaited.append(self.list_predecessors)
@@ -233,7 +235,7 @@ class Chains:
                 for chain in list(self._chains.values()):
                     self._advance(nursery, chain)
                 live = {*self._chains.values()}
-                for table in (self._due_at, self._troubles):
+                for table in (self._due_at, self._overdue_at, self._troubles):
                     for key in [
                         x for x in table if (x[0] if isinstance(x, tuple) else x) not in live
                     ]:
@@ -299,15 +301,25 @@ class Chains:
             return False
         finally:
             self._due_at[key] = trio.current_time() + pause_s
-        if self._chains.get(chain.job) is chain and (
-            request.after or request.inherited is not None
-        ):
+        if self._chains.get(chain.job) is chain:
             if response.has_begun:
                 chain.begun.add(sale.id)
-            elif response.conflict:
-                self._pause(chain, chain.predecessors, _describe_conflict(response.conflict))
+            elif request.after and response.conflict:
+                self._pause(chain, _describe_conflict(response.conflict))
+            elif request.after and self._is_overdue(chain):
+                # The seller may have dropped some results. `_release` finds out, and says so.
+                chain.is_local = False
+                chain.number += 1
+                self._due_at[key] = 0.0
             self._store.put(("chain", b"", chain.job), chain)
         return True
+
+    def _is_overdue(self, chain: Chain) -> bool:
+        """Whether a seller could have started a follower for some time now."""
+        if self._find_blocker(chain):
+            return False
+        now = trio.current_time()
+        return now >= self._overdue_at.setdefault(chain, now + _OVERDUE_SECONDS)
 
     def _count_runs(self, job: bytes) -> int:
         return sweep.count if (sweep := self._sweeps.find(job)) else 1
@@ -316,9 +328,10 @@ class Chains:
         changes = self._depot.store.read_manifest(chain.inherited)
         transfer.upload(seller, changes, lambda _: self._depot, None)
 
-    def _pause(self, chain: Chain, jobs: list[bytes], cause: str) -> None:
+    def _pause(self, chain: Chain, cause: str) -> None:
         chain.stage = Stage.PAUSED
-        chain.reason = f"{cause}; it goes on after `econode job fetch {jobs[-1].hex()[:12]}`"
+        last = chain.predecessors[-1].hex()[:12]
+        chain.reason = f"{cause}; it goes on after `econode job fetch {last}`"
         chain.reason = replace_unprintable(chain.reason)
         self._store.put(("chain", b"", chain.job), chain)
 
@@ -354,8 +367,10 @@ class Chains:
         self._troubles.pop(chain, None)
         if self._chains.get(chain.job) is not chain:  # a new plan has come meanwhile
             return
-        if cause:
-            self._pause(chain, chain.predecessors, cause)
+        if cause and not chain.predecessors:  # no fetch would help, so it is tried again
+            self._troubles[chain] = cause
+        elif cause:
+            self._pause(chain, cause)
         else:
             chain.inherited = inherited
             chain.stage = Stage.RELEASED

@@ -60,7 +60,9 @@ class Collector:
                         wanted.add(sweep.job)
                         self._begin_collecting(nursery, job)
                 for id_ in self._depot.collected.keys() - wanted:
-                    await self._depot.release(id_)
+                    # A follower that has begun is fetched only after its predecessors.
+                    if (job := self._jobs.find(id_)) is None or job.record.is_fetched:
+                        await self._depot.release(id_)
                 tries = self._next_try_at.items()
                 self._next_try_at = {key: at for key, at in tries if at > trio.current_time()}
 
@@ -161,8 +163,7 @@ class Collector:
     def _download_chunks(
         self, seller: AskedSeller, keys: list[bytes], enclosed: dict[bytes, bytes]
     ) -> None:
-        # Stored chunks are downloaded again, since skipping one would tell a seller that we have
-        # it.
+        # Skipping a stored chunk would tell the seller that this node has it.
         self._depot.require_room(count_bytes(b"".join(keys)))
         for batch in batch_keys(keys):
             chunks = transfer.download(seller, None, batch, enclosed)

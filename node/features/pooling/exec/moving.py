@@ -20,7 +20,7 @@ from econode.exec import award, transfer
 from econode.exec.auction import find_obstacle, make_offer
 from econode.exec.remote import encode_purchase
 from econode.formats.commands import messages
-from econode.formats.commands.messages import WARE, Order
+from econode.formats.commands.messages import OFFSET_PAST_LOG_END, WARE, Order, Poll, Progress
 from econode.formats.commands.queue_messages import Withdraw, Withdrawn
 from econode.formats.commands.states import RunState
 from econode.schemas.commands import CommandBid
@@ -58,6 +58,7 @@ class Move(msgspec.Struct):
     seller: str
     run: bytes
     is_withdrawn: bool = False
+    may_be_bought: bool = False
 
 
 class Standby(msgspec.Struct, eq=False):
@@ -147,14 +148,14 @@ class Mover:
         return standby.moves < MOVES_MAX and not (has_begun or is_linked)
 
     def _choose_seller(self, standby: Standby, job: Job, bids: dict[str, CommandBid]) -> str | None:
-        if (move := standby.move) and move.seller:
+        if (move := standby.move) and move.may_be_bought:
             return move.seller
         assert job.record.command is not None
         current = bids.get(job.record.command.seller)
         waited_s = (read_clock_ms() - job.record.created_ms) / 1_000
-        for peer, spare in standby.spares.items():
-            bid = bids.get(peer)
-            if bid is None or find_obstacle(bid, spare.cores, spare.memory_bytes):
+        for peer, bid in sorted(bids.items(), key=lambda pair: pair[1].wait_s):
+            spare = standby.spares.get(peer)
+            if spare is None or find_obstacle(bid, spare.cores, spare.memory_bytes):
                 continue
             if self._rests_until.get((standby.job, peer), -inf) > trio.current_time():
                 continue
@@ -176,11 +177,10 @@ class Mover:
             if job.record.grant is not None:  # the token's limit and cache hold for the new run
                 book = self._node.services[GrantBook]
                 ASKER.set(Asker(book, book.get(job.record.grant)))
-            is_fresh = not (standby.move and standby.move.seller)
-            if is_fresh:
+            if not (standby.move and standby.move.may_be_bought):
                 await self._plan(standby, job, peer)
             if await self._withdraw(standby, job):
-                await self._buy(standby, job, bid, is_fresh)
+                await self._buy(standby, job, bid)
         except (Problem, OSError, InvalidBytes) as error:
             self._rests_until[standby.job, peer] = trio.current_time() + _REST_SECONDS
             if standby.move and standby.move.is_withdrawn:
@@ -222,10 +222,7 @@ class Mover:
             await self._save(standby)
         return move.is_withdrawn
 
-    async def _buy(
-        self, standby: Standby, job: Job, bid: CommandBid | None, is_fresh: bool
-    ) -> None:
-        """`is_fresh` means that no earlier try can have sent this purchase."""
+    async def _buy(self, standby: Standby, job: Job, bid: CommandBid | None) -> None:
         move = standby.move
         assert move is not None
         seller = AskedSeller(self._purchases, job, move.seller)
@@ -242,14 +239,19 @@ class Mover:
             purchase = Purchase(
                 attempt, WARE, seller.key, data, 0, move.run, limit_ms, is_kept=True
             )
+            is_first_try = not move.may_be_bought
+            move.may_be_bought = True
+            await self._save(standby)
             try:
                 await self._node.services[CommandOrders].buy_detached(purchase, seller)
             except Problem as problem:
                 if problem.type not in ("seller-failed", "seller-away", "too-dear"):
                     self._purchases.give_up(job, problem)  # as by its budget, at any seller
-                elif is_fresh and purchase.bought is None:
-                    move.seller = ""
+                elif (is_first_try and purchase.bought is None) or not await _has_run(seller, move):
+                    move.may_be_bought = False
                     await self._save(standby)
+                else:
+                    self._purchases.give_up(job, problem)
                 raise
         standby.move = None
         standby.moves += 1
@@ -262,6 +264,11 @@ class Mover:
         await self._jobs.flush()
         await self._save(standby)
         await self._purchases.cover(standby.job.hex())
+
+
+async def _has_run(seller: AskedSeller, move: Move) -> bool:
+    """Whether a seller has taken the job, rather than refused it. Raises Problem."""
+    return (await seller.request(Poll(move.run, OFFSET_PAST_LOG_END), Progress)).is_known
 
 
 def _read_order(spare: Spare) -> Order:

@@ -20,7 +20,6 @@ from econode.formats.commands.messages import (
     Done,
     Lacking,
     Offer,
-    Outcome,
     Poll,
     Progress,
     Refusal,
@@ -42,11 +41,10 @@ from econode.formats.commands.states import RunState
 from econode.schemas.sweeps import SweepInput
 from node.features.pooling.runs.store import RunStore
 from protocols.runs.placing import REST_SECONDS, UNREACHABLE, Placement, View
-from protocols.runs.sweeps import Array, SweepRecord
+from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord
 
 Ask = Callable[[bytes, messages.Request], Awaitable[messages.Response | None]]
 """Sends a request to a seller. Returns None if no valid response comes."""
-FORGOTTEN = Outcome(failure="the partner no longer has it")
 _LISTING_SECONDS = 5.0
 _FILES_SECONDS = 60.0
 _TICK_SECONDS_MAX = 15.0

@@ -137,11 +137,13 @@ class Sweeps:
     async def _follow_sale(self, shepherd: Shepherd, array: Array) -> None:
         """Notice a sale that this node has cancelled, and cancel one that has lost its inputs."""
         buyer = self._node.services[Buyer]
-        if array.is_abandoned and not array.has_ended:
+        run = buyer.runs.find(array.sale)
+        if run is not None and run.job != shepherd.sweep.job:  # a token has named another's sale
+            run = None
+        if run is not None and array.is_abandoned and not array.has_ended:
             with suppress(OSError):  # else a crash could leave its inputs in a cancelled sale
                 await shepherd.save()
                 buyer.runs.cancel(array.sale)
-        run = buyer.runs.find(array.sale)
         if not array.has_ended and (run is None or run.is_cancelled):
             array.has_ended = True
             self._store.put(("sweep", b"", shepherd.sweep.job), shepherd.sweep)

@@ -158,14 +158,7 @@ def _list_braced_words(argv: Sequence[str]) -> list[str]:
 
 def _name_column_variables(columns: Mapping[str, str]) -> dict[str, str]:
     """The environment variable of each column. A name shares the variable of its number."""
-    if isinstance(columns, Row):
-        return {key: f"ECONODE_COLUMN_{number}" for key, number in columns.layout.numbers.items()}
-    # A plain mapping has no positions, but any column with an equal value serves.
-    numbers = {key: int(key) for key in columns if COLUMN_NUMBER.fullmatch(key)}
-    by_value = {columns[key]: number for key, number in numbers.items()}
-    for key, value in columns.items():
-        if key not in numbers:
-            numbers[key] = by_value.get(value) or max(numbers.values(), default=0) + 1
+    numbers = columns.layout.numbers if isinstance(columns, Row) else {}
     return {key: f"ECONODE_COLUMN_{number}" for key, number in numbers.items()}
 
 
