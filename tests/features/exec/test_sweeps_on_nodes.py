@@ -231,7 +231,7 @@ def test_a_conflict_pauses_a_chain_at_one_seller_and_a_fetch_merges_the_lines(ni
     wait_for(user, report, lambda job: "two versions of all.log" in job["waits"], "the pause")
     user.type("job", "fetch", sweep)
     user.type("job", "wait", report)
-    user.type("job", "fetch", "--all")
+    user.type("job", "fetch", report)
     assert (user.folder / "sorted.txt").read_text() == "a\nb\n"
 
 
