@@ -5,6 +5,7 @@ delivered files of its predecessors. That happens after their fetch, and when on
 resumed.
 """
 
+import shlex
 from collections.abc import Collection
 from dataclasses import replace
 
@@ -26,6 +27,7 @@ from econode.folders.travelling import record_facts
 from econode.formats.commands.manifest import Entry, Kind, describe_version
 from econode.formats.commands.queue_messages import EDITED_MAX, PREDECESSORS_MAX
 from econode.problem import Problem
+from econode.project.policy import Hold
 from econode.schemas.jobs import JobShown
 from econode.schemas.starts import ChainPlan, StartPlan
 
@@ -122,21 +124,31 @@ def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
         )
         remedy = f"at most {EDITED_MAX:,} may; wait for that job, and fetch it first"
         raise Problem("invalid-request", detail, where="--after", remedy=remedy)
-    obstacle = ""
-    for job in notes.absorbed:
-        held = (x.entry.path for x in Acceptance(project, job).list_held())
-        if path := next((x for x in held if x not in shipment.baseline.overlay), None):
-            name = path.decode(errors="replace")[-200:]
-            obstacle = (
-                f"{name} of job {job} is held; it goes on after `econode job fetch {job} --accept`,"
-                " or after a fetch once you have deleted the held files"
-            )
     return ChainPlan(
         tuple(link.call(routes.SHOW, prefix=job).id for job in notes.predecessors),
         tuple(edited.items()),
         msgspec.msgpack.encode(record_facts(shipment, read_sellers(project.history))),
-        obstacle=obstacle,
+        obstacle=_find_obstacle(shipment, notes.absorbed),
     )
+
+
+def _find_obstacle(shipment: Shipment, absorbed: Collection[str]) -> str:
+    """Name a held file of these jobs that the follower would lack; empty if there is none."""
+    project = shipment.project
+    for job in absorbed:
+        is_resumed = inheriting.find_successor(project.history, job)
+        for held in Acceptance(project, job).list_held():
+            is_clash = held.reason is Hold.CHANGED
+            # A clash fails its input, so the job that resumes it brings a newer version.
+            if held.entry.path in shipment.baseline.overlay or (is_clash and is_resumed):
+                continue
+            name = held.entry.path.decode(errors="replace")[-200:]
+            accept = f"--accept {shlex.quote(name)}" if is_clash else "--accept"
+            return (
+                f"{name} of job {job} is held; it goes on after `econode job fetch {job} {accept}`,"
+                " or after a fetch once you have deleted the held files"
+            )
+    return ""
 
 
 def _list_edited(shipment: Shipment, predecessors: Collection[str]) -> dict[bytes, bytes]:

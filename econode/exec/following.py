@@ -30,7 +30,7 @@ def resolve_after(launch: Launch) -> None:
         if chain.predecessors:
             launch.chain = chain
             launch.auction.predecessors_seller = chain.find_seller()
-            launch.packer.inherited_jobs = chain.predecessors
+            launch.packer.chained_jobs = chain.predecessors
         return
     waits = f"it waits for job {shorten(job.id)}"
     while job.state == "running":

@@ -33,7 +33,7 @@ class Notices:
         self._names = PathNames(shipment.scope.root, shipment.scope.working_folder)
 
     def list_before_run(
-        self, answered: Collection[Extra], is_first: bool, inherited_jobs: Collection[str] = ()
+        self, answered: Collection[Extra], is_first: bool, chained_jobs: Collection[str] = ()
     ) -> Iterator[str]:
         """The lines about files that stay at home, and about held or unfetched results."""
         topic = self._history.own("left")
@@ -54,7 +54,7 @@ class Notices:
         self._history.forget(topic, named.keys() - self._scan.left.keys())
         if is_first and self._shipment.has_empty_repository:
             yield "the run gets an empty git repository, since DVC needs one"
-        yield from self._describe_results(inherited_jobs)
+        yield from self._describe_results(chained_jobs)
 
     def list_lapsed(self) -> Iterator[str]:
         if lapsed := list_paths(self._shipment.continuation.lapsed):
@@ -107,13 +107,13 @@ class Notices:
         is_project_link = extra.kind is ExtraKind.LINK and not path.startswith(b"/")
         return f"--include {self._names.quote(path if is_project_link else extra.path)}"
 
-    def _describe_results(self, inherited_jobs: Collection[str]) -> Iterator[str]:
+    def _describe_results(self, chained_jobs: Collection[str]) -> Iterator[str]:
         continuation = self._shipment.continuation
         if paths := continuation.overlay.keys():
             files = paths - {parent for path in paths for parent in list_parents(path)}
             yield f"this run continues from held results: {self._names.summarize(files)}"
         yield from self._describe_missing(continuation.missing)
-        if jobs := [job for job in list_unfetched(self._history) if job not in inherited_jobs]:
+        if jobs := [job for job in list_unfetched(self._history) if job not in chained_jobs]:
             more = f" and {len(jobs) - JOBS_NAMED:,} more" if len(jobs) > JOBS_NAMED else ""
             yield (
                 f"this run lacks any results of job {', '.join(jobs[:JOBS_NAMED])}{more}."

@@ -66,8 +66,8 @@ class ProjectPacker:
         self._checker = checker
         self._only_seller: str | None = None
         self.environments: dict[str, Environment] = {}
-        self.inherited_jobs: Collection[str] = ()
-        """The unfetched jobs whose results this one gets all the same."""
+        self.chained_jobs: Collection[str] = ()
+        """The unfetched jobs that this one follows, or that will follow it."""
 
     def inform_auction(self) -> None:
         """Give the auction the project's last size, and the seller that holds its results.
@@ -110,9 +110,7 @@ class ProjectPacker:
         is_first = note_sellers(history, recipients)
         if bids:
             answered = self._consent.read_answers(recipients)
-            for line in self._make_notices().list_before_run(
-                answered, is_first, self.inherited_jobs
-            ):
+            for line in self._make_notices().list_before_run(answered, is_first, self.chained_jobs):
                 self._display.print_status(line)
             self._abandon_lost_jobs(history)
         self._consent.note_root(self.shipment.scope.root)

@@ -63,7 +63,11 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     if job.command is None:
         detail = f"job {shorten(job.id)} has no log or files at a partner; "
         detail += "only a single or a detached `exec` has"
-        raise Problem("not-found", detail, remedy="see `econode job list`")
+        remedy = "see `econode job list`"
+        if job.kind == "exec":
+            remedy = f"its output went to its terminal; `econode job show {shorten(job.id)}` lists"
+            remedy += " the inputs, and --detach keeps their logs"
+        raise Problem("not-found", detail, remedy=remedy)
     link.job = job.id
     while True:
         assert job.command is not None
@@ -141,7 +145,7 @@ def show_log(
             if _is_sweep(job):
                 from econode.exec.sweep_logs import Choice, SweepLogs
 
-                logs = SweepLogs(link, _read_inputs(link, job), Choice(inputs, only_failed))
+                logs = SweepLogs(link, *_read_inputs(link, job), Choice(inputs, only_failed))
                 return logs.show(job, waits)
             if job.command and (inputs or only_failed):
                 detail = f"job {shorten(job.id)} is a single command, and has no inputs to choose"
@@ -157,13 +161,15 @@ def show_log(
     return outcome.exit_code if waits else 0
 
 
-def _read_inputs(link: Link, job: JobShown) -> "list[NotedInput]":
-    from econode.exec.sweep_notes import load_notes
+def _read_inputs(link: Link, job: JobShown) -> "tuple[list[NotedInput], dict[int, str]]":
+    from econode.exec.sweep_notes import load_failures, load_notes
 
     if (project := _find_project(link, job)) is None:
-        return []
+        return [], {}
+    short_id = shorten(job.id)
     with closing(project):
-        return load_notes(project.history, shorten(job.id)).inputs
+        inputs = load_notes(project.history, short_id).inputs
+        return inputs, load_failures(project.history, short_id)
 
 
 def attach(link: Link, prefix: str) -> int:

@@ -2,7 +2,7 @@
 
 import os
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from econode.exec import routes
@@ -29,9 +29,15 @@ class Choice:
 
 
 class SweepLogs:
-    """`inputs` are the project's notes; without them, inputs are known only by their numbers."""
+    """`inputs` are the project's notes; without them, inputs are known only by their numbers.
 
-    def __init__(self, link: Link, inputs: Sequence[NotedInput], choice: Choice) -> None:
+    `failures` are those that a fetch has found. They include inputs that have exited with 0.
+    """
+
+    def __init__(
+        self, link: Link, inputs: Sequence[NotedInput], failures: Mapping[int, str], choice: Choice
+    ) -> None:
+        self._failures = failures
         self._link = link
         self._display = link.display
         self._inputs = inputs
@@ -79,7 +85,7 @@ class SweepLogs:
                 seller, part, set(skipped), OFFSET_PAST_LOG_END
             ):
                 outcome = progress.outcome
-                if outcome is None or (self._choice.only_failed and outcome.exit_code == 0):
+                if outcome is None or (self._choice.only_failed and self._is_done(index, outcome)):
                     skipped.add(index)
                     self._printed.update([command.run] if outcome else [])
         for index, command, progress in poll_part(seller, part, skipped, 0):
@@ -92,13 +98,16 @@ class SweepLogs:
             elif outcome is not None and outcome.is_withdrawal:
                 continue  # it is on its way to another seller
             elif outcome is not None:
-                if progress.log or outcome.exit_code != 0 or chosen:
+                if progress.log or chosen or not self._is_done(index, outcome):
                     self._print_name(index, seller.name, outcome)
                 for stream, data in messages.split_log(progress.log):
                     self._display.write(stream, data)
             elif progress.log or chosen:  # it still runs, or its log has several parts
                 self._print_name(index, seller.name, command.poll(OFFSET_PAST_LOG_END).outcome)
                 command.follow(self._display.write, lambda _: None, waits=False)
+
+    def _is_done(self, index: int, outcome: Outcome) -> bool:
+        return outcome.exit_code == 0 and not self._failures.get(index)
 
     def _print_name(self, index: int, seller: str, outcome: Outcome | None) -> None:
         name = f"input {index + 1}"
@@ -108,4 +117,5 @@ class SweepLogs:
         ending = (
             "not ended" if outcome is None else outcome.failure or f"exit code {outcome.exit_code}"
         )
-        self._display.print_status(f"{name}: {ending}, at {seller}")
+        ending = self._failures.get(index) or f"{ending}, at {seller}"
+        self._display.print_status(f"{name}: {ending}")

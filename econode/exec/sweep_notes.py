@@ -44,6 +44,16 @@ def load_notes(history: History, job: str) -> SweepNotes:
     raise Problem("not-found", detail, remedy=remedy)
 
 
+def load_failures(history: History, job: str) -> dict[int, str]:
+    """Why each fetched input has failed, by its index; empty for a success."""
+    stored = history.read(f"job {job} results")
+    return {int(index): text.decode() for index, text in stored.items()}
+
+
+def note_failure(history: History, job: str, index: int, failure: str) -> None:
+    history.put(f"job {job} results", {b"%d" % index: failure.encode(errors="replace")})
+
+
 def explain_failure(exit_code: int, report: Report) -> str:
     """Why an input whose files were delivered has failed; empty if it has not."""
     if exit_code:

@@ -20,7 +20,13 @@ from econode.exec.remote import (
 )
 from econode.exec.resuming import ResumeLog
 from econode.exec.routes import SHOW
-from econode.exec.sweep_notes import TRANSFERS_AT_ONCE, explain_failure, load_notes
+from econode.exec.sweep_notes import (
+    TRANSFERS_AT_ONCE,
+    explain_failure,
+    load_failures,
+    load_notes,
+    note_failure,
+)
 from econode.folders.baseline import note_delivered
 from econode.folders.delivery import Delivery
 from econode.folders.inheriting import load_start, note_left
@@ -63,7 +69,6 @@ class SweepFetch:
         self._project = project
         self._history = project.history
         self._notes = load_notes(self._history, self._id)
-        self._topic = f"job {self._id} results"
         self._failures: dict[int, str] = {}
         """Why each fetched input has failed; empty for a success."""
         baseline, self._inherited = load_start(project, self._id)
@@ -75,8 +80,7 @@ class SweepFetch:
     def run(self) -> str:
         """Deliver the new results, and list the failed inputs. Returns the job's state in words."""
         with closing(self._resume_log), self._history.lock("fetching"):
-            stored = self._history.read(self._topic)
-            self._failures = {int(index): text.decode() for index, text in stored.items()}
+            self._failures = load_failures(self._history, self._id)
             if not self._baseline.is_delivered:
                 self._fetch_all()
             left = len(self._notes.inputs) - len(self._failures)
@@ -176,5 +180,5 @@ class SweepFetch:
             self.report.add(report)
 
     def _note(self, index: int, failure: str) -> None:
-        self._history.put(self._topic, {b"%d" % index: failure.encode(errors="replace")})
+        note_failure(self._history, self._id, index, failure)
         self._failures[index] = failure

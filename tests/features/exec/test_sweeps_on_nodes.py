@@ -235,6 +235,23 @@ def test_a_conflict_pauses_a_chain_at_one_seller_and_a_fetch_merges_the_lines(ni
     assert (user.folder / "sorted.txt").read_text() == "a\nb\n"
 
 
+def test_an_input_that_clashes_is_listed_as_failed_and_its_resume_frees_the_follower(night, user):
+    on = "--on", night.lab.peer_ids["one"]
+    sweep = detach(user, "echo $0 >>new.log", ["a", "b"], *on)
+    report = start(user, "sort new.log >sorted.txt", "--after", sweep)
+    wait_for(user, report, lambda job: job["chain"] == "paused", "the pause")
+    user.type("job", "fetch", sweep)
+    assert sorted(x["state"] for x in show(user, sweep, "inputs")[0]) == ["done", "failed"]
+    assert "written new.log too" in user.type("job", "logs", sweep, "--failed")[1]
+    wait_for(user, report, lambda job: "--resume" in job["waits"], "the remedy")
+    given = {"given": b"a\nb"}
+    text = user.sh("echo $0 >>new.log", "--each", "-", "--detach", "--resume", *on, **given)[1]
+    assert "lacks any results" not in text
+    user.type("job", "wait", report)
+    user.type("job", "fetch", report)
+    assert (user.folder / "sorted.txt").read_text() == "a\nb\n"
+
+
 def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night, user, gates):
     first = start(user, f"set -- first; sh -c '{SCRIPT}' first; exit 3")
     second = start(user, "true", "--after", first)

@@ -219,9 +219,9 @@ class Chains:
             job.chain_reason = trouble
             return
         is_paused = chain.stage is Stage.PAUSED
-        has_failed, reason = (
-            (False, chain.reason) if is_paused else self._find_blocker(chain) or (False, "")
-        )
+        has_failed, reason = self._find_blocker(chain) or (False, "")
+        if is_paused and not has_failed:  # else no fetch would end the pause
+            reason = chain.reason
         job.chain_state = "paused" if is_paused or has_failed else "waiting"
         job.chain_reason = reason or trouble or "it gets the files of the job before it"
 

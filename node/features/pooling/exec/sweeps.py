@@ -344,9 +344,8 @@ def _explain_failures(sweep: SweepRecord) -> str:
     for ending in sweep.endings.values():
         if ending.is_machines_failure and not sweep.reason:
             return _name_place(sweep.arrays[ending.array], ending.failure)
-    return (
-        replace_unprintable(sweep.reason) or "an input has failed; see `econode job logs --failed`"
-    )
+    hint = f"an input has failed; see `econode job logs {sweep.job.hex()[:12]} --failed`"
+    return replace_unprintable(sweep.reason) or hint
 
 
 def _make_record(job: bytes, plan: SweepPlan) -> SweepRecord:

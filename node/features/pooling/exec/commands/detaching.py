@@ -237,6 +237,8 @@ class Detacher:
             share = self._shares[part.seller]
             if problem := share.command.find_problem():
                 raise problem
+            if not part.inputs:  # it only stands by for inputs that move
+                continue
             rate = 3_600 * share.bid.rate * self._sweep.cores
             price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
             where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"

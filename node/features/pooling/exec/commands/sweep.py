@@ -16,6 +16,8 @@ from econode.exec.remote import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.resuming import Item, ResumeLog, name_topic
 from econode.exec.returning import find_root
 from econode.folders.baseline import Baseline
+from econode.folders.inheriting import list_followers
+from econode.folders.project import Project
 from econode.formats.commands.messages import Done
 from econode.formats.commands.queue_messages import Add
 from econode.schemas.commands import CommandBid
@@ -53,6 +55,9 @@ class Sweep:
             self.resume_log.clear()
         if launch.options.after is not None:
             resolve_after(launch)
+        if self._resumed:
+            followers = list_followers(self._open_resumed().history, self._resumed)
+            launch.packer.chained_jobs = [*launch.packer.chained_jobs, *followers]
         self.resume_log.skip_finished(self.items)
 
     def close(self) -> None:
@@ -86,9 +91,10 @@ class Sweep:
     def take_over_followers(self) -> None:
         """Call this once the job is detached, or has succeeded."""
         if self._resumed:
-            link = self.launch.link
-            project = self.launch.open_project(os.fsencode(find_root(link, self._resumed)))
-            pass_followers(link, project, self._resumed, self.launch.job)
+            pass_followers(self.launch.link, self._open_resumed(), self._resumed, self.launch.job)
+
+    def _open_resumed(self) -> Project:
+        return self.launch.open_project(os.fsencode(find_root(self.launch.link, self._resumed)))
 
     def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
         argv = self.launch.options.argv

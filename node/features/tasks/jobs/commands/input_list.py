@@ -5,7 +5,9 @@ from collections.abc import Sequence
 from contextlib import closing, suppress
 from typing import Any
 
-from econode.exec.sweep_notes import NotedInput, load_notes
+from msgspec.structs import replace
+
+from econode.exec.sweep_notes import NotedInput, load_failures, load_notes
 from econode.folders.history import History, locate_history
 from econode.schemas.sweeps import InputShown
 from econode.text.quantities import render_duration
@@ -33,15 +35,19 @@ def list_inputs(client: NodeClient, job: str) -> list[dict[str, Any]]:
         if problem.status not in (403, 404):
             raise
         return []
-    noted = _read_names(os.fsdecode(shown.folder), job)
+    noted, failures = _read_history(os.fsdecode(shown.folder), job)
+    for index, each in enumerate(inputs):
+        if each.state == "done" and failures.get(index):  # its files could not be delivered
+            inputs[index] = replace(each, state="failed", failure=failures[index])
     return [_describe(each, noted) for each in inputs]
 
 
-def _read_names(folder: str, job: str) -> Sequence[NotedInput]:
+def _read_history(folder: str, job: str) -> tuple[Sequence[NotedInput], dict[int, str]]:
+    short_id = common.shorten(job)
     if locate_history(folder).exists():
         with suppress(Problem), closing(History(folder)) as history:  # another user began the job
-            return load_notes(history, common.shorten(job)).inputs
-    return ()
+            return load_notes(history, short_id).inputs, load_failures(history, short_id)
+    return (), {}
 
 
 def _describe(shown: InputShown, noted: Sequence[NotedInput]) -> dict[str, Any]:
