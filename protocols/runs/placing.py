@@ -24,6 +24,8 @@ from protocols.runs.sweeps import ANYWHERE, HOME, Array, SweepRecord, deal
 
 MOVES_MAX = 4
 """The most moves of one input to idle machines. Those may all lack the memory for it."""
+_RETURNS_MAX = 4 * MOVES_MAX
+"""After so many moves of any kind, an input returns to no machine that has failed it."""
 UNREACHABLE_SECONDS_MAX = 600
 """With `--retry`, detached inputs leave a machine that has been unreachable for this long."""
 ATTENDED_UNREACHABLE_SECONDS_MIN = 20
@@ -190,7 +192,12 @@ class Placement:
         """Keep no input of a detached sweep at the buyer, who may switch off at any time."""
         sweep = self._sweep
         by_takers = defaultdict[tuple[Array, ...], list[int]](list)
+        equipped = [x for x in sweep.arrays if self._views[x].has_files is not False]
         for index in sweep.unplaced:
+            # The machine that it has waited for is out, so one that has failed it gets another try.
+            has_place = any(x.takes_more and sweep.may_run(index, x) for x in equipped)
+            if not has_place and sweep.moves.get(index, 0) < _RETURNS_MAX:
+                sweep.failed_at.pop(index, None)
             by_takers[tuple(self._list_takers(index))].append(index)
         sweep.unplaced = by_takers.pop((), [])
         for takers, inputs in by_takers.items():

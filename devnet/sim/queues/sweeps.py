@@ -296,6 +296,8 @@ def main(seeds: int) -> int:
         lost, repeated = sum(x.lost for x in results), sum(x.repeated for x in results)
         faults += lost + repeated
         sys.stdout.write(f"{len(results)} {name} sweeps: {lost} inputs lost, {repeated} repeated\n")
+        if bad := [seed for seed, result in enumerate(results) if result.lost or result.repeated]:
+            sys.stdout.write(f"their seeds: {bad}\n")
     for name, is_control in (("this rule", False), ("the rule of 0.5.0", True)):
         failed = [simulate_failing_seller(seed, is_control).failed for seed in range(20)]
         faults += not is_control and max(failed) > 50

@@ -41,6 +41,17 @@ def test_no_input_is_lost_or_starts_twice_despite_accidents(simulate):
     assert sum(x.done for x in results.values()) > 2 * sum(x.failed for x in results.values())
 
 
+def test_an_input_whose_last_place_is_abandoned_returns_to_the_machine_that_failed_it():
+    two = Two(may_repeat=True)
+    two.views[two.good] = View()
+    two.sweep.note_outcomes(two.bad, {0: LOST})
+    two.look().decide()
+    assert two.sweep.unplaced == [0]
+    two.views[two.good].unreachable_s = 600
+    two.look().decide()
+    assert (two.good.is_abandoned, 0 in two.bad.inputs) == (True, True)
+
+
 def test_the_simulation_notices_a_repeated_start(monkeypatch):
     monkeypatch.setattr(SweepRecord, "_may_go_on", lambda self, index, *_: index not in self.moves)
     assert any(simulation.simulate_accidents(seed).repeated for seed in range(30))
