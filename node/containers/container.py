@@ -11,6 +11,7 @@ from weakref import WeakSet
 
 import trio
 
+from econode.machine.machine_size import count_memory_kills
 from econode.selling.calling import RunFailed, make_timeout_failure
 from node.containers import granted_folders, proxy
 from node.containers.bubblewrap import Bubblewrap
@@ -43,6 +44,7 @@ _INIT_PID = 1
 _FROZEN_CPU_S = 1.0
 """The CPU time for each core after which a container that runs during a pause is ended."""
 _STOP_ROUNDS = 8
+_KILLED = 128 + signal.SIGKILL
 _COMMAND_PID = 2
 """The command's process id inside the container."""
 
@@ -76,6 +78,7 @@ class Container:
         self._is_frozen = self._has_ended = False
         self._frozen_at_cpu_s: float | None = None
         self._failure: RunFailed | None = None
+        self._memory_kills = count_memory_kills()
 
     @property
     def memory_bytes(self) -> int:
@@ -159,7 +162,18 @@ class Container:
             await self._kill_on_failure(partial(trio.to_thread.run_sync, self._disk.check, None))
         if self._failure is not None:
             raise self._failure
+        if code == _KILLED and self.has_seen_memory_kill():
+            detail = (
+                f"the seller ran out of memory, and its kernel killed {self._spec.subject}, which"
+                f" was last seen with {self._usage.memory_bytes >> 20} of its"
+                f" {self._spec.memory_bytes >> 20} MiB"
+            )
+            raise RunFailed("crashed", detail)
         return code
+
+    def has_seen_memory_kill(self) -> bool:
+        """Whether the kernel has killed a process since the start. It does not say whose."""
+        return count_memory_kills() > self._memory_kills
 
     async def end(self) -> None:
         """Kill all processes and wait for their end, even if cancelled."""

@@ -11,6 +11,8 @@ from pathlib import Path
 
 import trio
 
+from econode.machine.machine_size import read_headroom_bytes
+
 RELEASE_EVERY_S = 60.0
 _M_ARENA_MAX = -8
 """A parameter of glibc's mallopt(3)."""
@@ -32,7 +34,7 @@ def read_available_bytes() -> float:
     """The memory that programs can still take without swapping; infinite where it is not known."""
     with suppress(OSError):
         if match := re.search(r"MemAvailable:\s*(\d+)", Path("/proc/meminfo").read_text()):
-            return int(match[1]) << 10
+            return min(int(match[1]) << 10, read_headroom_bytes())
     return math.inf
 
 

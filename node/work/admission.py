@@ -7,7 +7,7 @@ import trio
 from msgspec import UnsetType
 
 from crdt.facts.resources import Amounts, Needs, Resources
-from econode.machine.machine_size import count_cores, read_memory_bytes
+from econode.machine.machine_size import count_cores, read_shareable_bytes
 from node.home.config import Config
 from node.machine.gpus import ASSIGNED_GPUS, list_gpus
 from node.work.context import RunContext
@@ -24,7 +24,7 @@ def read_resources(settings: Config) -> Resources:
     """
     agent = settings.agent
     run_bytes_max = read_limits(settings).memory_bytes
-    total_bytes = agent.memory_bytes or _round_down(read_memory_bytes())
+    total_bytes = agent.memory_bytes or _round_down(read_shareable_bytes())
     is_configured = agent.memory_bytes or settings.limits.memory_bytes
     return Resources(
         memory_bytes=min(

@@ -4,7 +4,7 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, fields, replace
 from typing import Any
 
-from econode.machine.machine_size import count_cores, read_memory_bytes
+from econode.machine.machine_size import count_cores, read_memory_bytes, read_shareable_bytes
 from node.home.capability import InvalidCapability
 from node.home.config import WORKERS_MAX, Config
 
@@ -12,7 +12,7 @@ TASK_SECONDS, METHOD_SECONDS = 86_400.0, 15.0
 """The time limits that apply if `wall_s` is 0: for a task's run, and for an actor's method."""
 NO_CPU_LIMIT = 1 << 30
 AUTOMATIC_BYTES_MIN = 512 << 20
-"""`memory_bytes = 0` stands for half of the machine's memory, and at least this."""
+"""`memory_bytes = 0` stands for half of the machine's memory, and at least this if it has it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -47,7 +47,7 @@ def read_limits(settings: Config, own: Mapping[str, float] | None = None) -> Lim
     values["memory_bytes"] = (
         values["memory_bytes"]
         or settings.agent.memory_bytes
-        or max(read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN)
+        or min(max(read_memory_bytes() // 2, AUTOMATIC_BYTES_MIN), read_shareable_bytes())
     )
     return Limits(**values)
 

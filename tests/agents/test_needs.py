@@ -13,6 +13,7 @@ from trio.testing import wait_all_tasks_blocked
 from crdt import facts
 from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
+from econode.machine import machine_size
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers, list_capabilities
 from node.agents.trials import Trials
@@ -79,8 +80,8 @@ def test_at_most_16_whole_peer_ids_are_avoided():
     [(0, 0, 31 * GIB // 4, 31 * GIB // 2), (5 * GB, 0, 5 * GB, 5 * GB), (9 * GB, GB, GB, 9 * GB)],
 )
 def test_memory_is_detected_unless_the_owner_states_it(monkeypatch, stated, limit, one, whole):
-    for module in ("admission", "limits"):
-        monkeypatch.setattr(f"node.work.{module}.read_memory_bytes", lambda: 16_700_000_000)
+    monkeypatch.setattr(machine_size, "_read_physical_bytes", lambda: 16_700_000_000)
+    monkeypatch.setattr(machine_size, "_list_groups", lambda _: [])
     monkeypatch.setattr(admission, "count_cores", lambda: 6)
     agent = config.Agent(memory_bytes=stated, gpus=2, labels=("eu",))
     settings = config.Config(agent=agent, limits=config.Limits(memory_bytes=limit))

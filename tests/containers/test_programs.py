@@ -1,11 +1,13 @@
 """Unmodified programs find an ordinary Linux in a container."""
 
+import itertools
 import os
 import signal
 
 import pytest
 import trio
 
+from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.cores import CpuLease
 from node.containers.spec import Mount, has_program
@@ -120,3 +122,12 @@ def test_only_system_programs_are_found(tmp_path):
     assert all(map(has_program, ["sh", "/bin/sh"]))
     others = ["", "\0", "bin/sh", f"{tmp_path}/own", f"/usr/..{tmp_path}/own", "x" * 5_000]
     assert not any(map(has_program, others))
+
+
+async def test_a_kill_is_put_down_to_memory_if_the_kernel_has_counted_one(tmp_path, monkeypatch):
+    counts = itertools.count()
+    monkeypatch.setattr("node.containers.container.count_memory_kills", lambda: next(counts))
+    with pytest.raises(RunFailed, match="ran out of memory.* of its 512 MiB") as failed:
+        await run(tmp_path, shell("kill -9 $$"))
+    assert failed.value.reason != "memory"  # that would blame the command
+    assert await run(tmp_path, shell("exit 1"), 1) == ""

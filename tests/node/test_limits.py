@@ -5,6 +5,8 @@ import pytest
 from econode.machine import machine_size as size
 from node.home.config import Config
 from node.home.config_file import load_config, render_config
+from node.machine.memory import read_available_bytes
+from node.work.admission import read_resources
 from node.work.limits import count_workers, read_limits, read_method_limits
 
 OLD = """\
@@ -102,3 +104,32 @@ def test_a_quota_of_the_first_version_of_control_groups_counts(tmp_path, monkeyp
     monkeypatch.setattr(size, "MEMBERSHIP", tmp_path / "membership")
     monkeypatch.setattr(size.os, "sched_getaffinity", lambda _: range(64))
     assert (size.count_cores(), size.read_memory_bytes()) == (3, 1 << 20)
+
+
+MIB = 1 << 20
+GROUPS = {
+    "0::/a": {
+        "a/memory.max": 600 * MIB,
+        "a/memory.current": 500 * MIB,
+        "a/memory.stat": f"anon 1\nactive_file {10 * MIB}\ninactive_file {40 * MIB}",
+        "a/memory.events": "oom 5\noom_kill 2",
+    },
+    "4:memory:/on/the/host": {
+        "memory/memory.limit_in_bytes": 600 * MIB,
+        "memory/memory.usage_in_bytes": 500 * MIB,
+        "memory/memory.stat": f"inactive_file 1\ntotal_inactive_file {50 * MIB}",
+        "memory/memory.oom_control": "under_oom 0\noom_kill 2",
+    },
+}
+
+
+@pytest.mark.parametrize("membership", GROUPS)
+def test_a_container_offers_its_memory_less_the_nodes(tmp_path, monkeypatch, membership):
+    for name, text in (GROUPS[membership] | {"membership": membership}).items():
+        (tmp_path / name).parent.mkdir(exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+    monkeypatch.setattr(size, "CGROUPS", tmp_path)
+    monkeypatch.setattr(size, "MEMBERSHIP", tmp_path / "membership")
+    resources = read_resources(Config())
+    assert (resources.memory_bytes, resources.memory_total_bytes) == (400 * MIB, 400 * MIB)
+    assert (read_available_bytes(), size.count_memory_kills()) == (150 * MIB, 2)

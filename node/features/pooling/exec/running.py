@@ -277,6 +277,8 @@ class CommandRunner:
             raise RunFailed("output", streams.failure)
         if failure is not None:
             raise failure
+        if exit_code and container.has_seen_memory_kill():
+            run.warn("the seller ran out of memory, and its kernel may have killed a child process")
         return Outcome(exit_code)
 
 

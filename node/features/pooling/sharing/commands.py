@@ -148,7 +148,7 @@ def _check_cores(cores: int | None) -> None:
 
 
 def _read_memory(text: str) -> int:
-    from econode.machine.machine_size import read_memory_bytes
+    from econode.machine.machine_size import read_shareable_bytes
     from econode.text.memory_sizes import format_memory_size
     from econode.text.quantities import Unclear, read_size
     from node.home.config import MEMORY_BYTES_MIN
@@ -157,7 +157,7 @@ def _read_memory(text: str) -> int:
         size = read_size(text)
     except Unclear as error:
         raise typer.BadParameter(str(error), param_hint="--memory") from None
-    total_bytes = read_memory_bytes()
+    total_bytes = read_shareable_bytes()
     if size and not MEMORY_BYTES_MIN <= size <= total_bytes:
         maximum = format_memory_size(total_bytes)
         detail = f"expected 16 MiB to {maximum}, with a unit, got {text!r}"
