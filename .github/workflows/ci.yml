@@ -31,7 +31,9 @@ jobs:
         with:
           python-version: ${{ matrix.python }}
       - run: sudo REQUIRE_ALL=1 .ci/programs
-      - run: .ci/run
+      - name: Permit the user namespaces that containers need
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: REQUIRE_CONTAINERS=1 .ci/run
 
   macos:
     name: macOS, a node that buys, shares a model and keeps notes

@@ -3,7 +3,7 @@
 import asyncio
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from importlib.util import find_spec
 from typing import TYPE_CHECKING
 from urllib.parse import unquote
@@ -24,8 +24,9 @@ if TYPE_CHECKING:
     from rattler import RepoDataRecord
 
 TOOLS_PREFIX = "/run/tools"
-_CUDA = "12"
-"""The version of CUDA that a granted GPU's driver is assumed to support."""
+_CUDA = 12, 0
+_LINUX = 4, 18
+"""The versions that are assumed of a seller whose release does not state them."""
 _SPEC = re.compile(rf"(?:({CHANNEL})::)?[a-z0-9_][\w.+-]*([<>=!~][\w.*,|<>=!~+]+)?")
 """A name with an optional channel and version. It cannot name a URL or a file."""
 _IN_CHANNEL = re.compile(rf".*/({CHANNEL}/(?:noarch|(?:linux|osx)-\w+)/[^/]+)")
@@ -68,7 +69,7 @@ def describe_tools(specs: Sequence[str], target: Target) -> bytes:
         if matched[1] not in (None, DEFAULT_CHANNEL, *target.channels):
             detail = f"the seller does not allow the conda channel {matched[1]}"
             raise Error("invalid-request", detail, remedy=CHANNEL_REMEDY)
-    target = target._replace(lacking=(), has_gpu=False)
+    target = target._replace(lacking=(), has_gpu=False, cuda=None)
 
     def compute(_: object) -> list[str]:
         description = Description(target.machine, TOOLS_PREFIX, conda=solve(specs, target))
@@ -82,6 +83,16 @@ def _locate_spec(spec: str) -> str:
     """Replace a channel's name with its URL, since py-rattler knows no mirror."""
     channel, _, rest = spec.rpartition("::")
     return f"{find_channel(channel)}::{rest}" if channel else spec
+
+
+def _list_virtual_packages(target: Target) -> Iterator[tuple[str, str, str]]:
+    """The name, version and build of each package by which conda describes a machine."""
+    yield "__unix", "0", "0"
+    yield "__linux", "{}.{}".format(*target.linux or _LINUX), "0"
+    yield "__glibc", "{}.{}".format(*target.glibc), "0"
+    yield "__archspec", "1", target.microarchitecture or target.machine
+    if target.has_gpu:
+        yield "__cuda", "{}.{}".format(*target.cuda or _CUDA), "0"
 
 
 def solve(
@@ -102,14 +113,11 @@ def solve(
 
     named = [spec.partition("::")[0] for spec in specs if "::" in spec]
     channels = list(dict.fromkeys([DEFAULT_CHANNEL, *named, *channels]))
-    versions = {"__unix": "0", "__linux": "4.18", "__glibc": "{}.{}".format(*target.glibc)}
-    if target.has_gpu:
-        versions["__cuda"] = _CUDA
     system = [
         rattler.GenericVirtualPackage(
-            rattler.PackageName(name), rattler.Version(version), rattler.BuildString("0")
+            rattler.PackageName(name), rattler.Version(version), rattler.BuildString(build)
         )
-        for name, version in versions.items()
+        for name, version, build in _list_virtual_packages(target)
     ]
     subdir = name_subdir(target.machine)
     try:

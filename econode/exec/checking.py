@@ -92,6 +92,7 @@ class SellerChecker:
         probe = Probe(os.fsencode(needed), self._consent.working_folder, machine, description)
         self._probe(bid, probe)
         self._check_queue_options(seller)
+        self._check_driver(seller, description)
         abilities = self.get_abilities(bid.peer)
         if abilities.has_queue:
             self.rates[bid.peer] = round(1_000 * bid.rate)
@@ -138,6 +139,21 @@ class SellerChecker:
         if options.time_limit_s > terms.time_limit_s > 0:
             limit = render_duration(1_000 * terms.time_limit_s)
             raise seller.make_problem(f"it stops a command after {limit}", "lower --time")
+
+    def _check_driver(self, seller: Seller, description: bytes) -> None:
+        """With `--gpus`, refuse packages that could not use the GPU. Without it, warn of them."""
+        if (cuda := self.terms[seller.peer].cuda) is None or self._options.gpus == 0:
+            return
+        from econode.environments.cuda_needs import explain_cuda_mismatch  # slow to import
+
+        if (mismatch := explain_cuda_mismatch(description, cuda)) is None:
+            return
+        remedy = f"install a build for CUDA {cuda[0]} here, or ask its owner for a newer driver"
+        if self._options.gpus:
+            raise seller.make_problem(mismatch, remedy)
+        self._display.print_status_once(
+            f"{seller.name}: {mismatch}, and will find no GPU; {remedy}"
+        )
 
     def announce_limits(self, seller: Seller) -> None:
         if limits := "; ".join(self.describe_limits(seller)):

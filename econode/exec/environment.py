@@ -59,7 +59,14 @@ class Environment:
 def read_target(machine: str, response: Done) -> Target:
     """A seller's platform, from the processor in its bid and its response to a probe."""
     return Target(
-        machine or MACHINE, response.glibc, response.has_gpu, response.channels, response.lacking
+        machine or MACHINE,
+        response.glibc,
+        response.has_gpu,
+        response.channels,
+        response.lacking,
+        response.cuda,
+        response.linux,
+        response.microarchitecture,
     )
 
 

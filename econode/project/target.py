@@ -16,6 +16,10 @@ class Target(NamedTuple):
     """The conda channels that the seller allows besides conda-forge."""
     lacking: tuple[str, ...] = ()
     """The buyer's packages that the seller's indexes lack."""
+    cuda: tuple[int, int] | None = None
+    """The newest version of CUDA that its driver runs. Releases before 0.6.0 do not state it."""
+    linux: tuple[int, int] | None = None
+    microarchitecture: str = ""
 
     @property
     def glibc(self) -> Glibc:

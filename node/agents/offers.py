@@ -108,6 +108,7 @@ class Offers:
         self._are_functions_off = False
         self.is_discovering = False
         """Whether the node, just started, still discovers capabilities that it may `add`."""
+        self._sized_settings = settings
         self.resources = read_resources(settings)
         self.buyers: dict[bytes, frozenset[bytes]] = {}
         """By capability, the only accounts that are served; without an entry all are."""
@@ -190,9 +191,13 @@ class Offers:
 
     def resize(self, settings: Config) -> None:
         """Offer the cores and memory of these new settings."""
+        self._sized_settings = settings
         self.resources = read_resources(settings)
-        self._executor.admission.resize(self.resources)
+        self._executor.admission.resize(self.resources, list_gpus())
         self.note_change()
+
+    def recount_gpus(self) -> None:
+        self.resize(self._sized_settings)
 
     def post_price(self, capability: bytes, second_price: int) -> None:
         """Replace a capability's price per second with a learnt one."""

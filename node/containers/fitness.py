@@ -1,4 +1,4 @@
-"""Tries whether this machine can run containers, and which GPUs work inside one."""
+"""Tries whether this machine can run containers."""
 
 import os
 import platform
@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from pathlib import Path
 from secrets import token_hex
+from typing import NamedTuple
 
 import trio
 
@@ -14,7 +15,6 @@ from econode.selling.calling import RunFailed
 from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
-from node.machine.gpus import list_gpus
 from node.machine.priority import NORMAL
 from node.native import folders
 from node.native.system_calls import MACHINES
@@ -37,6 +37,14 @@ _APPARMOR = (
 )
 
 
+class Trial(NamedTuple):
+    """`failure` is empty if the command has succeeded."""
+
+    failure: str
+    exit_code: int | None = None
+    last_line: str = ""
+
+
 async def find_obstacle(scratch: Path) -> str:
     """Why containers do not work here, with a remedy; empty if a trial below `scratch` passes."""
     if sys.platform != "linux" or platform.machine() not in MACHINES:
@@ -48,7 +56,7 @@ async def find_obstacle(scratch: Path) -> str:
         return f"containers need Linux 5.14, got {release}; the machine's owner can upgrade it"
     if find_bubblewrap() is None:
         return NOT_INSTALLED
-    failure = await _try_command(scratch, ["true"])
+    failure = (await try_command(scratch, ["true"])).failure
     if re.search("namespace|not permitted|denied", failure):
         return f"{_explain_refusal()} ({failure})"
     return failure
@@ -73,28 +81,10 @@ def _explain_refusal() -> str:
     return f"the system refuses user namespaces or mounts in them; {remedy}"
 
 
-async def list_working_gpus(scratch: Path) -> list[str]:
-    """The CUDA names of the GPUs that run a kernel inside a container."""
-    return [name for name in list_gpus() if not await find_gpu_obstacle(scratch, name)]
-
-
-async def find_gpu_obstacle(scratch: Path, name: str) -> str:
-    """Why the GPU `name` fails its self-test inside a container; empty if it passes."""
-    command, mounts = _plan_gpu_trial()
-    return await _try_command(scratch, command, mounts, [name])
-
-
-def _plan_gpu_trial() -> tuple[list[str], list[Mount]]:
-    source = Path(__file__).with_name("gpu_trial.py").read_text()
-    prefix = Path(sys.base_prefix).resolve()
-    python = prefix / "bin" / f"python3.{sys.version_info.minor}"
-    return [str(python), "-IS", "-c", source], [Mount(prefix, str(prefix))]
-
-
-async def _try_command(
+async def try_command(
     scratch: Path, argv: Sequence[str], mounts: Sequence[Mount] = (), gpus: Sequence[str] = ()
-) -> str:
-    """Run a command that prints little in a container. Returns why it failed; empty if not."""
+) -> Trial:
+    """Run a command that prints little in a container."""
     trial_folder = scratch / f"trial-{token_hex(8)}"
     spec = Spec(
         argv=argv,
@@ -115,13 +105,14 @@ async def _try_command(
         spec.folder.mkdir(parents=True)
         async with open_container(spec, read_fd, write_fd, write_fd) as container:
             code = await container.wait(trio.current_time)
-        if code:
-            return f"a trial in a container ended with {code}: {_read_last_line(read_fd)}"
-        return ""
-    except RunFailed as failure:
-        return failure.detail
+        line = _read_last_line(read_fd)
+        return Trial(
+            f"a trial in a container ended with {code}: {line}" if code else "", code, line
+        )
+    except RunFailed as failed:
+        return Trial(failed.detail)
     except OSError as error:
-        return f"cannot make a container's folder: {error.strerror}; check the node's home"
+        return Trial(f"cannot make a container's folder: {error.strerror}; check the node's home")
     finally:
         os.close(read_fd)
         os.close(write_fd)

@@ -1,11 +1,14 @@
 """A script that runs one CUDA kernel and checks its result; `nvidia-smi` passes where CUDA fails.
 
-It runs inside a container, and needs only the standard library and NVIDIA's driver.
+It runs inside a container, and needs only the standard library and NVIDIA's driver. It prints the
+card's free bytes.
 """
 
 import ctypes
 import sys
 
+FULL_EXIT_CODE = 3
+_OUT_OF_MEMORY = 2
 _EXPECTED = 42
 _KERNEL = b"""
 .version 6.0
@@ -27,7 +30,10 @@ def _run_kernel() -> int:
     driver = ctypes.CDLL("libcuda.so.1")
 
     def call(name: str, *arguments: object) -> None:
-        if code := getattr(driver, name)(*arguments):
+        code = getattr(driver, name)(*arguments)
+        if code == _OUT_OF_MEMORY:
+            sys.exit(FULL_EXIT_CODE)
+        if code:
             sys.exit(f"{name} failed with the CUDA error {code}")
 
     device = ctypes.c_int()
@@ -48,6 +54,10 @@ def _run_kernel() -> int:
     shared_bytes = 0
     call("cuLaunchKernel", function, *grid, *block, shared_bytes, None, parameters, None)
     call("cuMemcpyDtoH_v2", ctypes.byref(result), memory, size)
+    if hasattr(driver, "cuMemGetInfo_v2"):
+        free, total = ctypes.c_size_t(), ctypes.c_size_t()
+        call("cuMemGetInfo_v2", ctypes.byref(free), ctypes.byref(total))
+        sys.stdout.write(f"{free.value}\n")
     return result.value
 
 

@@ -12,25 +12,19 @@ SYSTEM_FILES = ("/sys/devices/system/memory", "/sys/module/nvidia", "/sys/module
 _SHARED_DEVICES = ("nvidiactl", "nvidia-uvm", "nvidia-uvm-tools")
 
 
-def list_devices(names: Sequence[str]) -> list[Path]:
-    """The device files for the GPUs with these CUDA names. Raises RunFailed."""
-    if not names:
+def list_devices(uuids: Sequence[str]) -> list[Path]:
+    """The device files for these GPUs. Raises RunFailed."""
+    if not uuids:
         return []
     shared = [gpus.DEVICES / name for name in _SHARED_DEVICES]
-    return [*map(_find_device, names), *filter(Path.exists, shared)]
+    return [*map(_find_device, uuids), *filter(Path.exists, shared)]
 
 
-def _find_device(name: str) -> Path:
-    """The device with this index in the order of the PCI bus, or with this start of a UUID."""
-    index = 0
-    for file in sorted(DRIVER.glob("*/information")):
+def _find_device(uuid: str) -> Path:
+    for file in DRIVER.glob("*/information"):
         # Each line is a field, such as "Device Minor: 0".
         fields = dict(re.findall(r"(?m)^([^:\n]+):[ \t]*(\S+)", file.read_text()))
         device = gpus.DEVICES / f"nvidia{fields.get('Device Minor')}"
-        if not device.exists():
-            continue
-        matches_uuid = name.startswith("GPU-") and fields.get("GPU UUID", "").startswith(name)
-        if matches_uuid or name == str(index):
+        if fields.get("GPU UUID") == uuid and device.exists():
             return device
-        index += 1
-    raise RunFailed("crashed", f"expected the index or UUID of one of {index} GPUs, got {name!r}")
+    raise RunFailed("crashed", f"the driver has no device file for {uuid}")

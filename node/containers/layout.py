@@ -30,8 +30,8 @@ _HOST_ETC_PATTERNS = """
     debian_version redhat-release lsb-release mime.types magic protocols services fonts terminfo
     papersize R java java-* maven/m2.conf maven/logging octave texmf ghostscript groff ImageMagick-*
     matplotlibrc openmpi OpenCL python3 python3.* ssl/certs ssl/cert.pem ssl/openssl.cnf
-    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs/ca-bundle.crt
-    crypto-policies
+    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs
+    pki/tls/openssl.cnf pki/tls/openssl.d crypto-policies flexiblasrc flexiblasrc.d
 """
 """Patterns for the entries of the host's /etc that a container sees."""
 _PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")

@@ -29,6 +29,7 @@ class Grants(NamedTuple):
     folders: frozenset[Mount] = frozenset()
     has_network: bool = False
     gpus: frozenset[str] = frozenset()
+    """Their UUIDs."""
     has_index: bool = False
 
     def covers(self, other: "Grants") -> bool:

@@ -1,6 +1,8 @@
 """Builds buyers' environments at the seller, as mounts and variables for a container."""
 
 import os
+import platform
+import re
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import lru_cache, partial
@@ -30,6 +32,7 @@ from node.containers.spec import SYSTEM_PATH, Grants, Mount, has_program
 from node.environments import conda, prefixes, pythons
 from node.environments.bytecode import Compiler, map_bytecode_names, name_bytecode
 from node.environments.index_survey import IndexSurvey
+from node.environments.processor import name_microarchitecture
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.native import python_downloads, wheels
@@ -176,8 +179,16 @@ class Builder:
                 self._cache.priority = self._executor.guests.priority
                 lacking = await self._survey.list_lacking(lock, environment.glibc, grants.has_index)
                 lacking.update(self._list_missing(lock, grants.has_index))
-        has_gpu = bool(grants.gpus)
-        return Target(MACHINE, read_glibc(), has_gpu, self._channels, tuple(sorted(lacking)))
+        major, minor, *_ = map(int, re.findall(r"\d+", platform.release()))
+        return Target(
+            MACHINE,
+            read_glibc(),
+            bool(grants.gpus),
+            self._channels,
+            tuple(sorted(lacking)),
+            linux=(major, minor),
+            microarchitecture=name_microarchitecture(),
+        )
 
     async def _check_support(self, environment: Description, lock: Lock | None) -> None:
         _check_fit(environment, self._channels)

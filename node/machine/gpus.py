@@ -32,4 +32,8 @@ def make_gpu_environment() -> dict[str, str]:
     It is empty if the run was given none.
     """
     assigned = ASSIGNED_GPUS.get()
-    return {VISIBLE_DEVICES_VARIABLE: ",".join(assigned)} if assigned else {}
+    if not assigned:
+        return {}
+    # A number means the same card only in the same order.
+    order = {name: os.environ[name] for name in {"CUDA_DEVICE_ORDER"} & os.environ.keys()}
+    return {VISIBLE_DEVICES_VARIABLE: ",".join(assigned), **order}

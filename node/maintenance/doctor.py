@@ -29,7 +29,6 @@ from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.machine.disk_words import explain, is_read_only
-from node.machine.gpus import list_gpus
 from node.machine.installation import describe_install, find_shared, list_incompatible_extras
 from node.native import promise as native
 from node.problem import Problem
@@ -154,7 +153,8 @@ def check_containers(home: Home) -> Iterator[Finding]:
 
     import trio
 
-    from node.containers.fitness import find_gpu_obstacle, find_obstacle
+    from node.containers.cards import examine_cards
+    from node.containers.fitness import find_obstacle
 
     with TemporaryDirectory() as scratch:
         if obstacle := trio.run(find_obstacle, Path(scratch)):
@@ -163,12 +163,19 @@ def check_containers(home: Home) -> Iterator[Finding]:
             yield Finding("containers", "warn", message, remedy or _DEFAULT_REMEDY)
             return
         yield Finding("containers", "ok", "a container for partners' commands passed its test")
-        for name in list_gpus():
-            if obstacle := trio.run(find_gpu_obstacle, Path(scratch), name):
-                remedy = "check NVIDIA's driver, and run `nvidia-modprobe -u -c 0`"
-                yield Finding("containers", "warn", f"GPU {name} is unusable: {obstacle}", remedy)
-            else:
-                yield Finding("containers", "ok", f"GPU {name} passed its test in a container")
+        cards, cuda = trio.run(examine_cards, Path(scratch))
+    for card in cards:
+        name = f"GPU {card.name} ({card.uuid})" if card.uuid else f"GPU {card.name}"
+        if card.obstacle:
+            remedy = "check `nvidia-smi` and NVIDIA's driver, and run `nvidia-modprobe -u -c 0`"
+            yield Finding("containers", "warn", f"{name} is unusable: {card.obstacle}", remedy)
+            continue
+        facts = [f"{name} passed its test in a container"]
+        if card.free_bytes is not None:
+            facts.append(f"{card.free_bytes >> 20:,} MiB are free")
+        if cuda is not None:
+            facts.append(f"its driver runs CUDA up to {cuda[0]}.{cuda[1]}")
+        yield Finding("containers", "ok", "; ".join(facts))
 
 
 def read_config(home: Home) -> Config:

@@ -1,6 +1,6 @@
 """Admission control for runs: checks the buyer, and drives the machine's queue."""
 
-from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
 import trio
@@ -42,6 +42,12 @@ def _round_down(size: int) -> int:
     return size >> dropped << dropped
 
 
+def _choose_gpus(names: Sequence[str], count: int) -> list[str]:
+    """The named GPUs first, then device numbers, up to the configured count."""
+    numbers = map(str, range(count + len(names)))
+    return list(dict.fromkeys([*names, *numbers]))[:count]
+
+
 class Admission:
     """Admits the runs of one executor. `serves` says whether a capability is run for a buyer.
 
@@ -61,14 +67,25 @@ class Admission:
         self._listeners: dict[Claim, Callable[[], None]] = {}
         self._assigned_gpus: dict[Claim, tuple[str, ...]] = {}
         self._is_gathering = False
-        # Use the named GPUs first, then device numbers, up to the configured count.
-        numbers = map(str, range(self.resources.gpus + len(gpus)))
-        self._gpus = list(dict.fromkeys([*gpus, *numbers]))[: self.resources.gpus]
+        self.gpus = _choose_gpus(gpus, self.resources.gpus)
+        self._withheld_gpus: Collection[str] = ()
 
-    def resize(self, resources: Resources) -> None:
+    def resize(self, resources: Resources, gpus: Sequence[str] = ()) -> None:
         self.resources = resources
-        self.queue.capacity = resources.amounts
+        self.gpus = _choose_gpus(gpus, resources.gpus)
         self._decide()
+
+    def withhold_gpus(self, names: Collection[str]) -> None:
+        """Give these GPUs to no further run, until the next call. Runs that need them wait."""
+        self._withheld_gpus = names
+        self._decide()
+
+    def list_taken_gpus(self) -> set[str]:
+        return {name for names in self._assigned_gpus.values() for name in names}
+
+    def _list_free_gpus(self) -> list[str]:
+        unavailable = self.list_taken_gpus().union(self._withheld_gpus)
+        return [name for name in self.gpus if name not in unavailable]
 
     def find_refusal(self, capability: bytes, context: RunContext) -> str | None:
         """Why a run in this context may never start here; None if it may.
@@ -153,10 +170,10 @@ class Admission:
     def _decide(self) -> None:
         if self._is_gathering:
             return
+        usable_gpus = len(self.list_taken_gpus()) + len(self._list_free_gpus())
+        self.queue.capacity = self.resources.amounts._replace(gpus=usable_gpus)
         for claim in self.queue.decide(trio.current_time()):
             if claim not in self._assigned_gpus:
-                taken = {name for names in self._assigned_gpus.values() for name in names}
                 _, _, gpu_count = claim.needs
-                free = [gpu for gpu in self._gpus if gpu not in taken]
-                self._assigned_gpus[claim] = tuple(free[:gpu_count])
+                self._assigned_gpus[claim] = tuple(self._list_free_gpus()[:gpu_count])
             self._listeners[claim]()

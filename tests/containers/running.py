@@ -68,6 +68,8 @@ def require_containers():
     program = find_bubblewrap()
     trial = ["--unshare-all", "--unshare-user", "--ro-bind", "/", "/", "--proc", "/proc", "true"]
     if program is None or subprocess.run([program, *trial], check=False).returncode:
+        if os.environ.get("REQUIRE_CONTAINERS") == "1":
+            pytest.fail("this machine cannot start a container")
         pytest.skip("no containers")
 
 

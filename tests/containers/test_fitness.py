@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.containers import bubblewrap, fitness, gpus
+from node.containers import bubblewrap, cards, fitness, gpus
+from node.containers.cards import CardState
 from node.containers.spec import Mount
 from node.maintenance import doctor
 from node.native.promise import TARGET
@@ -16,9 +17,13 @@ from tests.containers.running import run, shell
 DRIVER = """
 #include <fcntl.h>
 static int cell;
-int cuInit() { return open("/dev/nvidiactl", O_RDWR) < 0; }
-int cuDeviceGet() { return 0; }
-int cuCtxCreate_v2() { return 0; }
+int cuInit() { return 0; }
+int cuDriverGetVersion(int *version) { *version = 12040; return 0; }
+int cuDeviceGetCount(int *count) { *count = 3; return 0; }
+int cuDeviceGet(int *device, int index) { *device = index; return 0; }
+int cuDeviceGetUuid(char *uuid, int device) { uuid[15] = (device + 1) % 3; return 0; }
+int cuCtxCreate_v2() { return open("/dev/nvidia2", O_RDWR) < 0 ? 0 : 2; }
+int cuMemGetInfo_v2(long *free, long *total) { *free = 5 << 20; return 0; }
 int cuModuleLoadData() { return 0; }
 int cuModuleGetFunction() { return 0; }
 int cuMemAlloc_v2(int **memory) { *memory = &cell; return 0; }
@@ -28,7 +33,8 @@ int cuLaunchKernel(void *f, int a, int b, int c, int d, int e, int g, int h, voi
 }
 int cuMemcpyDtoH_v2(int *target, int *memory) { *target = *memory; return 0; }
 """
-"""A stand-in for NVIDIA's library, on which only the second GPU computes correctly."""
+"""A stand-in for NVIDIA's library. Card 0 miscalculates, 2 is full, and CUDA counts 1 first."""
+UUID = "GPU-00000000-0000-0000-0000-00000000000"
 
 
 async def test_a_trial_leaves_nothing(tmp_path):
@@ -55,7 +61,7 @@ async def test_a_refusal_comes_with_its_remedy(tmp_path, monkeypatch, file, text
 def test_the_doctor_tries_a_container(monkeypatch):
     config = SimpleNamespace(capability=[SimpleNamespace(target=TARGET)])
     monkeypatch.setattr(doctor, "read_config", lambda _: config)
-    monkeypatch.setattr(doctor, "list_gpus", list)
+    monkeypatch.setattr(cards, "list_gpus", list)
     assert [each.level for each in doctor.check_containers(None)] == ["ok"]
     monkeypatch.setattr(fitness, "find_bubblewrap", lambda: None)
     (finding,) = doctor.check_containers(None)
@@ -64,32 +70,42 @@ def test_the_doctor_tries_a_container(monkeypatch):
 
 @pytest.fixture
 def driver(tmp_path, monkeypatch):
-    """Makes two stand-in GPUs, and returns the mount of their library."""
+    """Makes three stand-in GPUs, and returns the mount of their library."""
     if not shutil.which("gcc"):
         pytest.skip("this system lacks the program gcc")
-    for name in ("nvidia0", "nvidia1", "nvidiactl"):
+    for name in ("nvidia0", "nvidia1", "nvidia2", "nvidiactl"):
         (tmp_path / name).symlink_to(os.devnull)
-    for number in "01":
+    for number in "012":
         (tmp_path / number).mkdir()
-        facts = f"GPU UUID: \t GPU-{number}abc\nDevice Minor: \t {number}\n"
+        facts = f"GPU UUID: \t {UUID}{number}\nDevice Minor: \t {number}\n"
         (tmp_path / number / "information").write_text(facts)
     monkeypatch.delenv("CUDA_VISIBLE_DEVICES", raising=False)
     monkeypatch.setattr("node.machine.gpus.DEVICES", tmp_path)
     monkeypatch.setattr(gpus, "DRIVER", tmp_path)
-    command = ["gcc", "-shared", "-fPIC", "-xc", "-", "-o", tmp_path / "library"]
+    command = ["gcc", "-shared", "-fPIC", "-xc", "-", "-o", tmp_path / "libcuda.so.1"]
     subprocess.run(command, input=DRIVER, text=True, check=True)
-    return Mount(tmp_path / "library", "/driver/libcuda.so.1")
+    return Mount(tmp_path / "libcuda.so.1", "/driver/libcuda.so.1")
 
 
 async def test_only_granted_gpus_are_visible(tmp_path, driver):
     command = shell("cd /dev; echo nvidia* $CUDA_VISIBLE_DEVICES")
     assert await run(tmp_path, command) == "nvidia*"
-    assert await run(tmp_path, command, gpus=["GPU-1a"]) == "nvidia1 nvidiactl 0"
+    assert await run(tmp_path, command, gpus=[f"{UUID}1"]) == "nvidia1 nvidiactl 0"
 
 
-async def test_only_gpus_that_compute_are_listed(tmp_path, monkeypatch, driver):
-    assert await fitness.list_working_gpus(tmp_path) == []
-    command, mounts = fitness._plan_gpu_trial()
+async def test_each_card_is_known_by_cudas_order_and_its_own_trial(tmp_path, monkeypatch, driver):
+    without_driver = await cards.examine_cards(tmp_path)
+    assert ["libcuda" in card.obstacle for card in without_driver.cards] == [True] * 3
+    monkeypatch.setenv("LD_LIBRARY_PATH", str(tmp_path))
+    command, mounts = cards._plan_trial()
     plan = ["env", "LD_LIBRARY_PATH=/driver", *command], [*mounts, driver]
-    monkeypatch.setattr(fitness, "_plan_gpu_trial", lambda: plan)
-    assert await fitness.list_working_gpus(tmp_path) == ["1"]
+    monkeypatch.setattr(cards, "_plan_trial", lambda: plan)
+    found, cuda = await cards.examine_cards(tmp_path)
+    assert cuda == (12, 4)
+    assert [(x.name, x.uuid[-1], x.state, x.free_bytes) for x in found] == [
+        ("0", "1", CardState.READY, 5 << 20),
+        ("1", "2", CardState.FULL, 0),
+        ("2", "0", CardState.BROKEN, None),
+    ]
+    in_use = found[1]._replace(state=CardState.READY)
+    assert (await cards.examine_cards(tmp_path, [in_use])).cards[1] == in_use

@@ -127,7 +127,7 @@ def test_only_system_programs_are_found(tmp_path):
 async def test_a_kill_is_put_down_to_memory_if_the_kernel_has_counted_one(tmp_path, monkeypatch):
     counts = itertools.count()
     monkeypatch.setattr("node.containers.container.count_memory_kills", lambda: next(counts))
-    with pytest.raises(RunFailed, match="ran out of memory.* of its 512 MiB") as failed:
+    with pytest.raises(RunFailed, match=r"ran out of memory.* of its 512 MiB") as failed:
         await run(tmp_path, shell("kill -9 $$"))
     assert failed.value.reason != "memory"  # that would blame the command
     assert await run(tmp_path, shell("exit 1"), 1) == ""

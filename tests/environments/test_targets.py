@@ -9,9 +9,11 @@ import pytest
 from devnet.conda_channel import publish
 from devnet.like_a_mac import disguise_environment
 from devnet.live_files import find_paths
-from econode.environments.conda_solving import describe_tools, name_subdir
-from econode.environments.description import decode_description
+from econode.environments.conda_solving import describe_tools, name_subdir, solve
+from econode.environments.cuda_needs import explain_cuda_mismatch
+from econode.environments.description import Description, decode_description
 from econode.errors import Error
+from econode.machine.environments import Lock, Package
 from econode.machine.platforms import MACHINE, read_glibc
 from econode.project.target import Target
 from econode.selling.calling import RunFailed
@@ -156,6 +158,38 @@ def test_conda_is_solved_for_the_sellers_glibc(buyer, forge):
         target = Target(stated_glibc=(2, minor))
         assert list_versions(describe_tools(["base"], target))["base"] == version
         assert list_versions(buyer.capture("sh", target=target))["base"] == version
+
+
+@pytest.mark.parametrize(
+    ("need", "fact"),
+    [
+        ("__cuda >=13", {"has_gpu": True, "cuda": (13, 0)}),
+        ("__linux >=6.1", {"linux": (6, 8)}),
+        ("__archspec 1.* x86_64_v3", {"microarchitecture": "x86_64_v3"}),
+    ],
+)
+def test_conda_is_solved_for_the_sellers_driver_kernel_and_processor(buyer, forge, need, fact):
+    publish(forge, "base", "1", {}, LINUX)
+    publish(forge, "base", "2", {}, LINUX, [need])
+    targets = Target(has_gpu=True), Target(**fact)
+    assert [solve(["base"], target)[0].version for target in targets] == ["1", "2"]
+
+
+@pytest.mark.parametrize(
+    ("name", "version", "is_too_new"),
+    [
+        ("nvidia-cuda-runtime", "13.0.96", True),
+        ("nvidia-cuda-runtime-cu12", "12.8.90", False),
+        ("torch", "2.11.0+cu130", True),
+        ("torch", "2.11.0+cu128", False),
+        ("torch", "2.11.0+cpu", False),
+        ("cupy-cuda13x", "13.6.0", True),
+    ],
+)
+def test_packages_that_outrun_the_driver_are_named(name, version, is_too_new):
+    lock = Lock("3.11", "x86_64", (Package(name, version, ("0" * 64,)),))
+    description = Description("x86_64", "/env", lock.encode().decode()).encode()
+    assert (name in (explain_cuda_mismatch(description, (12, 4)) or "")) == is_too_new
 
 
 async def test_a_further_channel_needs_the_sellers_consent(buyer, forge):

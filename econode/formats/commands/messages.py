@@ -331,6 +331,11 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     has_folders: bool = False
     has_network: bool = False
     """Whether the seller grants these to this buyer. From revision 4 on."""
+    cuda: tuple[_Count, _Count] | None = None
+    """The newest version of CUDA that the driver of the granted GPUs runs."""
+    linux: tuple[_Count, _Count] | None = None
+    microarchitecture: Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_.]{0,32}\Z")] = ""
+    """The kernel's version, and the processor by the name that conda's `__archspec` has."""
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):

@@ -76,6 +76,8 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """It renews a tab that has lapsed while its command ran. Since 0.5.0."""
     opens_streams: bool
     """It can open a shell or a port of a running command. Since 0.5.0."""
+    declines_gpus: bool
+    """It sets an order's `gpus` to 0, unless it has told its user of a GPU. Since 0.5.0."""
     heeds_pauses: bool
     """It takes the inputs of a paused array elsewhere. Since 0.6.0."""
 
@@ -85,5 +87,6 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             manages_outside_files=revision >= _REVISION_OF_LASTING_PROJECTS,
             renews_tab=revision >= _REVISION_OF_QUEUE,
             opens_streams=revision >= _REVISION_OF_QUEUE,
+            declines_gpus=revision >= _REVISION_OF_QUEUE,
             heeds_pauses=revision >= _REVISION_OF_CHAINS,
         )

@@ -10,8 +10,9 @@ from node.problem import Problem
 LAUNCHCTL = """#!/bin/sh
 case $1 in
 print) /bin/cat "$HOME/loaded" ;;
-bootstrap) [ ! -e "$HOME/loaded" ] && /bin/cp "$3" "$HOME/loaded" ;;
-bootout) /bin/rm "$HOME/loaded" ;;
+bootstrap) ! /bin/rm "$HOME/stopping" || exit 5
+    [ ! -e "$HOME/loaded" ] && /bin/cp "$3" "$HOME/loaded" ;;
+bootout) /bin/rm "$HOME/loaded"; : >"$HOME/stopping" ;;
 esac
 """
 

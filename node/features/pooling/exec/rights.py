@@ -1,6 +1,6 @@
 """Knows whether containers and GPUs work on this machine, and what each buyer's may reach."""
 
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -11,11 +11,13 @@ from econode.project.secret_folders import is_in_key_folder
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers import fitness
+from node.containers.cards import Card, Cards, CardState, examine_cards
 from node.containers.spec import Grants, Mount
 from node.features.joining.router.outside import OutsideWatch
 from node.features.pooling.exec.function_sandbox import FunctionContainers
 from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
+from node.machine.gpus import list_gpus
 from node.native.anonymous_index import REMEDY
 from node.place import NodeContext
 from node.work.runners.native import find_native
@@ -35,7 +37,8 @@ class ContainerRights:
         self.obstacle: str | None = None
         """Why containers do not work here; empty if they do, and None before the first test."""
         self._tested_at = self._gpus_tested_at = -inf
-        self._gpus: list[str] | None = None
+        self._gpus: Cards | None = None
+        self._gpu_names = list_gpus()
         self._native = find_native(node.executor.list_runners())
         self._native.find_containers = self._find_containers
         self._native.has_index_grant = self._has_index_grant
@@ -59,6 +62,7 @@ class ContainerRights:
     async def run(self) -> None:
         while True:
             await self._test_containers()
+            self._notice_new_gpus()
             await self._test_gpus()
             self._native.end_revoked_calls()
             await await_beat(1.0)
@@ -69,25 +73,58 @@ class ContainerRights:
             self.obstacle = await fitness.find_obstacle(self._scratch)
             self._tested_at = trio.current_time()
 
+    def _notice_new_gpus(self) -> None:
+        """A headless machine creates its device files only when a program first uses the driver."""
+        if (names := list_gpus()) != self._gpu_names:
+            self._gpu_names = names
+            self._gpus_tested_at = -inf
+            self._offers.recount_gpus()
+
     async def _test_gpus(self) -> None:
-        """Repeat the self-test, since a driver may load after the node, or break in an upgrade."""
-        pause_s = _GPU_RETEST_SECONDS if self._gpus else _RETEST_SECONDS
-        is_due = trio.current_time() > self._gpus_tested_at + pause_s
-        if not (is_due and self._has_working_containers and self._offers.sharing.gpu):
+        """Repeat the self-test, since a card may fill up, or its driver break in an upgrade."""
+        admission = self._node.executor.admission
+        if not (self._has_working_containers and self._offers.sharing.gpu):
+            if self._gpus is not None:
+                self._gpus = None
+                admission.withhold_gpus(())
             return
-        executor = self._node.executor
-        was_busy = executor.count_busy()
-        working = await fitness.list_working_gpus(self._scratch)
-        if was_busy or executor.count_busy():  # a GPU also fails while a run fills its memory
-            working = sorted({*working, *(self._gpus or ())})
-        self._gpus = working
+        if self._gpus is not None:
+            states = {card.state for card in self._gpus.cards}
+            pause_s = _GPU_RETEST_SECONDS if states == {CardState.READY} else _RETEST_SECONDS
+            if trio.current_time() < self._gpus_tested_at + pause_s:
+                return
+        taken = admission.list_taken_gpus()
+        in_use = [card for card in self._list_cards() if card.name in taken]
+        examined = await examine_cards(self._scratch, in_use)
+        self._notice_new_gpus()  # so that the queue has each card before it is granted
+        self._gpus = examined
         self._gpus_tested_at = trio.current_time()
+        # If all seem broken, the containers may be at fault. The owner's own tasks need none.
+        unready = [card.name for card in examined.cards if card.state is not CardState.READY]
+        admission.withhold_gpus(unready if self._list_cards() else ())
+
+    def _list_cards(self) -> list[Card]:
+        """The cards that may be granted."""
+        shared = self._node.executor.admission.gpus
+        cards = self._gpus.cards if self._gpus else ()
+        return [x for x in cards if x.name in shared and x.state is not CardState.BROKEN]
+
+    @property
+    def cuda(self) -> tuple[int, int] | None:
+        return self._gpus.cuda if self._gpus else None
+
+    def list_ready_gpus(self) -> set[str]:
+        return {card.uuid for card in self._list_cards() if card.state is CardState.READY}
+
+    def find_uuids(self, names: Collection[str]) -> set[str]:
+        """The UUIDs of those of the queue's GPUs that may be granted."""
+        return {card.uuid for card in self._list_cards() if card.name in names}
 
     def list_warnings(self) -> Iterator[str]:
         sharing = self._offers.sharing
         if self.is_enabled and self.obstacle:
             yield f"this machine runs no commands for others: {self.obstacle}"
-        if sharing.gpu and self._gpus == []:
+        if sharing.gpu and self._gpus is not None and not self._list_cards():
             yield "no GPU has passed the self-test, so none is granted; see `econode doctor`"
         for grant in sharing.folders:
             peer = grant.partition(":")[0]
@@ -114,11 +151,10 @@ class ContainerRights:
         sharing = self._offers.sharing
         peer = compute_peer_id(buyer)
         shared_folders = sharing.list_folders(peer).items()
-        working_gpus = self._gpus or []
         return Grants(
             frozenset(Mount(Path(folder), f"/shared/{name}") for name, folder in shared_folders),
             peer in sharing.network,
-            frozenset(working_gpus if peer in sharing.gpu else ()),
+            frozenset(card.uuid for card in self._list_cards() if peer in sharing.gpu),
             self._has_index_grant(buyer),
         )
 

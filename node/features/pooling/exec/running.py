@@ -231,13 +231,14 @@ class CommandRunner:
     def _choose_gpus(self, attempt: Attempt, order: Order) -> list[str]:
         granted = self._grants[attempt].gpus
         reserved = self._executor.admission.get_gpus(attempt.claim)
-        if not reserved:
+        if reserved:
+            usable = sorted(granted & self._rights.find_uuids(reserved))
+        else:
             shares = order.gpus is None and self._offers.sharing.gpus_shared
-            return sorted(granted) if shares else []
-        usable = sorted(granted.intersection(reserved))
-        if len(usable) < (order.gpus or 1):
+            usable = sorted(granted) if shares else []
+        if len(usable) < max(count_promised_gpus(order), bool(reserved)):
             raise RunFailed("crashed", "a GPU has failed its self-test, or is no longer granted")
-        return usable[: order.gpus]
+        return usable
 
     async def _record_start(self, run: HostedRun, spec: Spec) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
@@ -280,6 +281,13 @@ class CommandRunner:
         if exit_code and container.has_seen_memory_kill():
             run.warn("the seller ran out of memory, and its kernel may have killed a child process")
         return Outcome(exit_code)
+
+
+def count_promised_gpus(order: Order) -> int:
+    """The GPUs without which an order must not run."""
+    if order.gpus is not None:
+        return order.gpus
+    return int(BuyerAbilities.from_revision(order.revision).declines_gpus)
 
 
 def _is_interactive(order: Order) -> bool:

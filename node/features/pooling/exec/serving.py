@@ -149,7 +149,8 @@ class CommandServer:
             return Done(await space.forget(request.path))
 
     async def _describe(self, buyer: bytes, probe: Probe) -> Done:
-        grants = self._node.services[ContainerRights].read_grants(buyer)
+        rights = self._node.services[ContainerRights]
+        grants = rights.read_grants(buyer)
         target = await self._runner.builder.describe_target(probe.environment, grants)
         return Done(
             gpus=len(grants.gpus),
@@ -161,6 +162,9 @@ class CommandServer:
             lacking=target.lacking,
             has_folders=bool(grants.folders),
             has_network=grants.has_network,
+            cuda=rights.cuda if grants.gpus else None,
+            linux=target.linux,
+            microarchitecture=target.microarchitecture,
         )
 
     async def _find_obstacle(self, probe: Probe) -> str:

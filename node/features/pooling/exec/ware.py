@@ -17,6 +17,7 @@ from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESE
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
+from econode.text.quantities import format_count
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
 from node.features.calls.calls.market import replace_unprintable
@@ -24,7 +25,7 @@ from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.stored_calls import StoredCall
 from node.features.calls.calls.wares import CallFailed, StoredWare, Ware, Work
 from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
-from node.features.pooling.exec.running import TOO_LARGE, CommandRunner
+from node.features.pooling.exec.running import TOO_LARGE, CommandRunner, count_promised_gpus
 from node.features.pooling.exec.storage import COMMANDS_MAX, CommandStorage, Space
 from node.features.pooling.runs.pricing import Pricing
 from node.features.pooling.runs.records import RunRecord, SaleRecord, Wait
@@ -217,16 +218,15 @@ class CommandSales(StoredWare):
             return 0
         if order.gpus is None and self._offers.sharing.gpus_shared:
             return 0
-        installed = self._offers.resources.gpus
-        if granted < installed:  # the queue could otherwise assign one that has failed its test
-            return installed
-        return order.gpus or min(installed, 1 if order.is_one_of_many else granted)
+        ready = max(1, len(self._rights.list_ready_gpus()))
+        return order.gpus or (1 if order.is_one_of_many else ready)
 
     def _find_refusal(self, buyer: bytes, order: Order, record: SaleRecord) -> str:
         if buyer in self._node.lost_machines:
             return LOST_MACHINE
-        has_gpus = (order.gpus or 0) <= len(self._rights.read_grants(buyer).gpus)
-        if not (has_gpus and self._node.executor.could_fit(record.needs)):
+        if (granted := len(self._rights.read_grants(buyer).gpus)) < count_promised_gpus(order):
+            return f"it now gives you {format_count(granted, 'GPU')}; run the command again"
+        if not self._node.executor.could_fit(record.needs):
             return TOO_LARGE
         # The width bounds the bill, and scales the time that may stay unsigned.
         cores = min(self._sales.count_cores(), WINDOW_MAX)

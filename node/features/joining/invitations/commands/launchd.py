@@ -3,8 +3,10 @@
 import os
 import plistlib
 import re
+import time
 from collections.abc import Mapping
 from pathlib import Path
+from subprocess import CompletedProcess
 from xml.parsers.expat import ExpatError
 
 from node.commands.common import hint
@@ -13,6 +15,10 @@ from node.features.joining.invitations.commands.service_unit import is_setting, 
 from node.problem import Problem
 
 _FAILED_EXIT = re.compile(r"last exit code = [1-9]|last terminating signal")
+_STILL_LOADED = 5
+_UNLOAD_SECONDS_MAX = 60.0
+_UNLOAD_POLL_SECONDS = 0.5
+_LOCAL_NETWORK = "to reach partners at home, give its Python the permission Local Network"
 
 
 class LaunchdAgent:
@@ -48,8 +54,19 @@ class LaunchdAgent:
     def start(self) -> None:
         self.stop()  # launchd reads the file only when it loads the agent
         _run_launchctl("enable", self._target)
-        _run_launchctl("bootstrap", self._domain, str(self.path))
+        self._bootstrap()
         hint("it runs only while you are logged in", False)
+        hint(_LOCAL_NETWORK, False)
+
+    def _bootstrap(self) -> None:
+        """`bootout` returns before the old node has stopped, and until then this fails."""
+        words = "bootstrap", self._domain, str(self.path)
+        deadline = time.monotonic() + _UNLOAD_SECONDS_MAX
+        while (result := run_tool("launchctl", *words)).returncode == _STILL_LOADED:
+            if time.monotonic() >= deadline:
+                break
+            time.sleep(_UNLOAD_POLL_SECONDS)
+        _check(words[0], result, "wait until the old node has stopped, and repeat this command")
 
     def has_failed(self) -> bool:
         state = run_tool("launchctl", "print", self._target)
@@ -80,9 +97,11 @@ def render_agent(label: str, home: Path, variables: Mapping[str, str]) -> bytes:
 
 
 def _run_launchctl(*words: str) -> None:
-    if (result := run_tool("launchctl", *words)).returncode:
-        raise Problem(
-            "service-failed",
-            f"`launchctl {words[0]}` has failed: {' '.join(result.stderr.split())}",
-            remedy="log in at this Mac's screen, and use no sudo; or omit --service",
-        )
+    remedy = "log in at this Mac's screen, and use no sudo; or omit --service"
+    _check(words[0], run_tool("launchctl", *words), remedy)
+
+
+def _check(verb: str, result: "CompletedProcess[str]", remedy: str) -> None:
+    if result.returncode:
+        detail = f"`launchctl {verb}` has failed: {' '.join(result.stderr.split())}"
+        raise Problem("service-failed", detail, remedy=remedy)
