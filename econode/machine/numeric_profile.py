@@ -40,7 +40,11 @@ NUMERIC_PROFILE = {
 `environments.py`)."""
 
 
+def read_processor_flags() -> set[str]:
+    return set(CPU_INFO.read_text().split()) if CPU_INFO.exists() else set()
+
+
 def list_missing_flags() -> list[str]:
     """List the instruction sets that the profile needs and this processor lacks."""
-    flags = set(CPU_INFO.read_text().split()) if CPU_INFO.exists() else set()
+    flags = read_processor_flags()
     return [flag.upper() for flag in PROCESSOR_FLAGS if flag not in flags]

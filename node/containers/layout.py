@@ -30,10 +30,12 @@ _HOST_ETC_PATTERNS = """
     debian_version redhat-release lsb-release mime.types magic protocols services fonts terminfo
     papersize R java java-* maven/m2.conf maven/logging octave texmf ghostscript groff ImageMagick-*
     matplotlibrc openmpi OpenCL python3 python3.* ssl/certs ssl/cert.pem ssl/openssl.cnf
-    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs
+    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs/ca-bundle.crt
+    pki/tls/certs/ca-certificates.crt pki/tls/certs/????????.[0-9]
     pki/tls/openssl.cnf pki/tls/openssl.d crypto-policies flexiblasrc flexiblasrc.d
 """
 """Patterns for the entries of the host's /etc that a container sees."""
+_AUTHORITIES = "/etc/pki/ca-trust"
 _PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
 _HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
 _MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
@@ -121,8 +123,10 @@ class Layout:
         (folder / "mtab").symlink_to("/proc/self/mounts")
         self._bind("--bind", Mount(folder, "/etc"))
         for path in _list_host_etc_entries():
-            if path.is_symlink() and is_system_path(str(path.resolve())):
-                self.options += ["--symlink", str(path.resolve()), str(path)]
+            target = str(path.resolve())
+            # Fedora has hundreds of links to authorities, and links are cheaper than mounts.
+            if path.is_symlink() and (is_system_path(target) or is_within(target, _AUTHORITIES)):
+                self.options += ["--symlink", target, str(path)]
             elif path.is_file() and path.parent == Path("/etc"):
                 shutil.copy(path, folder)
             else:

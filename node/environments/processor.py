@@ -1,12 +1,10 @@
 """Names this machine's processor for conda's solver, which picks faster builds for newer ones."""
 
-import re
 from functools import cache
-from pathlib import Path
 
+from econode.machine.numeric_profile import read_processor_flags
 from econode.machine.platforms import MACHINE
 
-CPU_INFO = Path("/proc/cpuinfo")
 _LEVELS = {
     "x86_64_v2": "cx16 lahf_lm popcnt sse4_1 sse4_2 ssse3",
     "x86_64_v3": "abm avx avx2 bmi1 bmi2 f16c fma movbe xsave",
@@ -17,8 +15,7 @@ _LEVELS = {
 
 @cache
 def name_microarchitecture() -> str:
-    matched = re.search(r"(?m)^flags\s*:(.*)", CPU_INFO.read_text())
-    flags = set(matched[1].split()) if matched else set()
+    flags = read_processor_flags()
     name = MACHINE
     for level, needed in _LEVELS.items():
         if not flags.issuperset(needed.split()):

@@ -1,6 +1,6 @@
 """Admission control for runs: checks the buyer, and drives the machine's queue."""
 
-from collections.abc import AsyncIterator, Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, contextmanager
 
 import trio
@@ -48,6 +48,15 @@ def _choose_gpus(names: Sequence[str], count: int) -> list[str]:
     return list(dict.fromkeys([*names, *numbers]))[:count]
 
 
+@contextmanager
+def _assign_gpus(names: tuple[str, ...]) -> Iterator[None]:
+    token = ASSIGNED_GPUS.set(names)
+    try:
+        yield
+    finally:
+        ASSIGNED_GPUS.reset(token)
+
+
 class Admission:
     """Admits the runs of one executor. `serves` says whether a capability is run for a buyer.
 
@@ -68,24 +77,26 @@ class Admission:
         self._assigned_gpus: dict[Claim, tuple[str, ...]] = {}
         self._is_gathering = False
         self.gpus = _choose_gpus(gpus, self.resources.gpus)
-        self._withheld_gpus: Collection[str] = ()
+        self._allowed_gpus: set[str] | None = None
 
     def resize(self, resources: Resources, gpus: Sequence[str] = ()) -> None:
         self.resources = resources
         self.gpus = _choose_gpus(gpus, resources.gpus)
         self._decide()
 
-    def withhold_gpus(self, names: Collection[str]) -> None:
-        """Give these GPUs to no further run, until the next call. Runs that need them wait."""
-        self._withheld_gpus = names
-        self._decide()
+    def allow_gpus(self, names: set[str] | None) -> None:
+        """Let further runs get only these GPUs; None allows all. Runs that need others wait."""
+        if names != self._allowed_gpus:
+            self._allowed_gpus = names
+            self._decide()
 
     def list_taken_gpus(self) -> set[str]:
         return {name for names in self._assigned_gpus.values() for name in names}
 
     def _list_free_gpus(self) -> list[str]:
-        unavailable = self.list_taken_gpus().union(self._withheld_gpus)
-        return [name for name in self.gpus if name not in unavailable]
+        allowed = set(self.gpus) if self._allowed_gpus is None else self._allowed_gpus
+        free = allowed - self.list_taken_gpus()
+        return [name for name in self.gpus if name in free]
 
     def find_refusal(self, capability: bytes, context: RunContext) -> str | None:
         """Why a run in this context may never start here; None if it may.
@@ -154,16 +165,17 @@ class Admission:
         if not needs or not self.resources.meets(needs):
             yield
             return
+        if needs.gpus > self.queue.capacity.gpus:  # it cannot wait for a card to recover
+            with _assign_gpus(tuple(self.gpus[: needs.gpus])):
+                yield
+            return
         claim = Claim(buyer, needs.amounts, goes_first=not buyer)
         granted = trio.Event()
         try:
             self.join({claim: granted.set})
             await granted.wait()
-            token = ASSIGNED_GPUS.set(self.get_gpus(claim))
-            try:
+            with _assign_gpus(self.get_gpus(claim)):
                 yield
-            finally:
-                ASSIGNED_GPUS.reset(token)
         finally:
             self.leave(claim)
 

@@ -8,7 +8,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from crdt.facts.resources import Amounts, Resources
+from crdt.facts.resources import Amounts, Needs, Resources
 from econode.formats.commands.revisions import REVISION
 from econode.selling.calling import RunFailed
 from identity.keys import compute_peer_id
@@ -19,6 +19,7 @@ from node.features.pooling.exec import rights
 from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.ware import CommandSales
 from node.home.config_sharing import Sharing
+from node.machine.gpus import ASSIGNED_GPUS
 from node.work.admission import Admission
 from protocols.runs.queue import Claim
 
@@ -70,12 +71,13 @@ class Seller:
         self.admission.resize(Resources(cores=4, gpus=len(self.states)), self._list_names())
 
     async def _examine(self, scratch, in_use):
-        return Cards(tuple(map(Card, "01", "ab", self.states)))
+        return Cards(tuple(map(Card, "01", self.uuids, self.states)))
 
-    async def set_cards(self, *states):
-        self.states = states
+    async def set_cards(self, *states, uuids="ab"):
+        self.states, self.uuids = states, uuids
         self.rights._gpus_tested_at = -math.inf
         await self.rights._test_gpus()
+        self.rights._allow_ready_gpus()
 
     def queue(self, order, count):
         needs = Amounts(0, 1, self.sales._count_gpus(BUYER, order))
@@ -129,3 +131,27 @@ async def test_a_command_that_was_promised_a_gpu_never_runs_without(monkeypatch,
     await seller.set_cards(BROKEN)
     with pytest.raises(RunFailed, match="a GPU has failed"):
         seller.list_devices(order)
+
+
+async def test_a_card_that_cuda_renumbers_is_not_given_out_twice(monkeypatch):
+    seller, order = Seller(monkeypatch), make_order(1)
+    await seller.set_cards(READY, uuids="b")
+    seller.queue(order, 2)
+    await seller.set_cards(READY, READY)
+    assert seller.list_devices(order) == ["b"]
+    for _ in range(2):
+        seller.admission.leave(*seller.admission.queue.started)
+    seller.rights._allow_ready_gpus()
+    seller.queue(order, 2)
+    assert seller.list_devices(order) == ["a", "b"]
+
+
+async def test_a_failed_test_ends_no_run_and_holds_up_no_task(monkeypatch):
+    seller = Seller(monkeypatch)
+    await seller.set_cards(READY, READY)
+    before = seller.rights.read_grants(BUYER)
+    await seller.set_cards(FULL, BROKEN)
+    assert seller.rights.read_grants(BUYER).covers(before)
+    assert not seller.rights.read_grants(bytes([1] * 32)).covers(before)
+    async with seller.admission.hold(Needs(gpus=1)):
+        assert ASSIGNED_GPUS.get() == ("0",)

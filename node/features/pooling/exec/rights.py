@@ -26,6 +26,8 @@ LOST_MACHINE = "it no longer counts this machine as one of its owner's"
 _FIRST_TEST_SECONDS_MAX = 10.0
 _RETEST_SECONDS = 60.0
 _GPU_RETEST_SECONDS = 600.0
+_NOTICE_SECONDS = 5.0
+"""The time in which waiting commands learn that no card works, and stop asking for one."""
 
 
 class ContainerRights:
@@ -39,6 +41,9 @@ class ContainerRights:
         self._tested_at = self._gpus_tested_at = -inf
         self._gpus: Cards | None = None
         self._gpu_names = list_gpus()
+        self._taken_cards: dict[str, Card] = {}
+        """By the name under which a run has got each. CUDA may have renumbered it since."""
+        self._had_cards_at = -inf
         self._native = find_native(node.executor.list_runners())
         self._native.find_containers = self._find_containers
         self._native.has_index_grant = self._has_index_grant
@@ -64,6 +69,7 @@ class ContainerRights:
             await self._test_containers()
             self._notice_new_gpus()
             await self._test_gpus()
+            self._allow_ready_gpus()
             self._native.end_revoked_calls()
             await await_beat(1.0)
 
@@ -82,26 +88,37 @@ class ContainerRights:
 
     async def _test_gpus(self) -> None:
         """Repeat the self-test, since a card may fill up, or its driver break in an upgrade."""
-        admission = self._node.executor.admission
         if not (self._has_working_containers and self._offers.sharing.gpu):
-            if self._gpus is not None:
-                self._gpus = None
-                admission.withhold_gpus(())
+            self._gpus = None
             return
         if self._gpus is not None:
             states = {card.state for card in self._gpus.cards}
             pause_s = _GPU_RETEST_SECONDS if states == {CardState.READY} else _RETEST_SECONDS
             if trio.current_time() < self._gpus_tested_at + pause_s:
                 return
-        taken = admission.list_taken_gpus()
-        in_use = [card for card in self._list_cards() if card.name in taken]
-        examined = await examine_cards(self._scratch, in_use)
+        examined = await examine_cards(self._scratch, list(self._note_taken_cards().values()))
         self._notice_new_gpus()  # so that the queue has each card before it is granted
+        self._note_taken_cards()
         self._gpus = examined
         self._gpus_tested_at = trio.current_time()
-        # If all seem broken, the containers may be at fault. The owner's own tasks need none.
-        unready = [card.name for card in examined.cards if card.state is not CardState.READY]
-        admission.withhold_gpus(unready if self._list_cards() else ())
+
+    def _note_taken_cards(self) -> dict[str, Card]:
+        taken = self._node.executor.admission.list_taken_gpus()
+        known = {card.name: card for card in self._list_cards()} | self._taken_cards
+        self._taken_cards = {name: card for name, card in known.items() if name in taken}
+        return self._taken_cards
+
+    def _allow_ready_gpus(self) -> None:
+        """If all seem broken, the containers may be at fault, and the owner's tasks need none."""
+        now = trio.current_time()
+        if cards := self._list_cards():
+            self._had_cards_at = now
+        taken = self._note_taken_cards()
+        holders = {card.uuid: name for name, card in taken.items()}
+        free = (card for card in cards if holders.get(card.uuid, card.name) == card.name)
+        ready = {card.name for card in free if card.state is CardState.READY}
+        is_lifted = now > self._had_cards_at + _NOTICE_SECONDS
+        self._node.executor.admission.allow_gpus(None if is_lifted else ready)
 
     def _list_cards(self) -> list[Card]:
         """The cards that may be granted."""
@@ -117,8 +134,8 @@ class ContainerRights:
         return {card.uuid for card in self._list_cards() if card.state is CardState.READY}
 
     def find_uuids(self, names: Collection[str]) -> set[str]:
-        """The UUIDs of those of the queue's GPUs that may be granted."""
-        return {card.uuid for card in self._list_cards() if card.name in names}
+        """The UUIDs of the GPUs that the queue has given to a run."""
+        return {card.uuid for name, card in self._note_taken_cards().items() if name in names}
 
     def list_warnings(self) -> Iterator[str]:
         sharing = self._offers.sharing
@@ -156,6 +173,7 @@ class ContainerRights:
             peer in sharing.network,
             frozenset(card.uuid for card in self._list_cards() if peer in sharing.gpu),
             self._has_index_grant(buyer),
+            may_use_gpus=peer in sharing.gpu,
         )
 
     def _has_index_grant(self, buyer: bytes) -> bool:

@@ -16,6 +16,7 @@ from econode.formats.commands.messages import WARE, Order, Outcome
 from econode.formats.commands.queue_messages import Member
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
+from econode.text.quantities import format_count
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
@@ -93,8 +94,8 @@ class CommandRunner:
             return "the seller tests its containers"
         _, _, gpus = sale.record.needs
         is_granted = gpus and compute_peer_id(buyer) in self._offers.sharing.gpu
-        if is_granted and not self._rights.read_grants(buyer).gpus:
-            return "it waits, since no GPU passes its self-test"
+        if is_granted and (working := len(self._rights.read_grants(buyer).gpus)) < gpus:
+            return f"it waits, since {working} of its {format_count(gpus, 'GPU')} pass their test"
         return self._rights.obstacle[:200] or None
 
     def find_revocation(self, sale: Sale) -> str | None:
@@ -106,6 +107,8 @@ class CommandRunner:
         is_free = not sale.record.terms.rates.per_output
         if is_free and compute_peer_id(buyer) not in self._offers.sharing.free:
             return NOT_FREE
+        if self._rights.awaits_gpu_test(buyer):  # the test may yet find its cards
+            return None
         # The owner has lowered what the machine shares. Commands that have begun may finish.
         if not (sale.tally().started or self._executor.could_fit(sale.record.needs)):
             return TOO_LARGE
