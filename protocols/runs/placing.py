@@ -312,7 +312,7 @@ class Placement:
         sweep = self._sweep
         if sweep.is_attended or not array.is_settled:  # an attending command closes its arrays
             return False
-        if self._views[array].has_files is False or array.has_refused:
+        if self._views[array].has_files is False or array.has_refused or array.is_closed:
             return True
         coming = list(sweep.unplaced)
         for other in sweep.arrays:

@@ -52,6 +52,12 @@ def test_an_input_whose_last_place_is_abandoned_returns_to_the_machine_that_fail
     assert (two.good.is_abandoned, 0 in two.bad.inputs) == (True, True)
 
 
+def test_a_lost_request_to_close_is_repeated_although_an_input_is_unplaced():
+    two = Two(unplaced=[40])
+    two.good.is_closed = True
+    assert (two.look().may_close(two.good), two.look().may_close(two.bad)) == (True, False)
+
+
 def test_the_simulation_notices_a_repeated_start(monkeypatch):
     monkeypatch.setattr(SweepRecord, "_may_go_on", lambda self, index, *_: index not in self.moves)
     assert any(simulation.simulate_accidents(seed).repeated for seed in range(30))
