@@ -26,7 +26,7 @@ def list_true(abilities):
         (0, set(), set()),
         (1, FIRST, {"manages_outside_files"}),
         (2, SECOND, {"manages_outside_files"}),
-        (3, THIRD, {"manages_outside_files", "renews_tab", "opens_streams"}),
+        (3, THIRD, {"manages_outside_files", "renews_tab", "opens_streams", "declines_gpus"}),
     ],
 )
 def test_each_revision_has_its_abilities(revision, of_seller, of_buyer):

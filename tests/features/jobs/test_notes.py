@@ -6,7 +6,8 @@ import msgspec
 import pytest
 
 from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
-from node.features.tasks.jobs.commands import _print_job
+from node.commands.common import emit
+from node.features.tasks.jobs.commands import _render_job
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import JobRecord
 
@@ -21,7 +22,8 @@ def jobs(tmp_path):
 
 
 def test_notes_are_printed_as_plain_lines_until_the_next_report(jobs, capsys):
-    _print_job(jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb"))), False)
+    shown = jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb")))
+    emit({}, False, lambda: _render_job(shown))
     lines = capsys.readouterr().out.splitlines()
     assert [line.split() for line in lines[-2:]] == [["note", "idle"], ["note", "a?[2J?b"]]
     assert msgspec.to_builtins(jobs.report(JobReport(RUN)))["notes"] == ()

@@ -34,6 +34,8 @@ CORES, JOB, DAY_S = 4, bytes(32), 86_400
 class Processes:
     pid = memory_bytes = 0
 
+    peak_memory_bytes = 0
+
     def __init__(self, turn, threads, signals):
         self._turn, self._threads, self.send_signal = turn, threads, signals.append
         self.count_runnable, self.read_cpus = lambda: threads, frozenset
