@@ -6,12 +6,16 @@ import msgspec
 import pytest
 
 from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport
-from node.commands.common import emit
+from node.commands.common import show
 from node.features.tasks.jobs.commands import _render_job
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import JobRecord
 
 RUN = "ab" * 16
+
+
+def _print_job(job, as_json):
+    show(job, as_json, lambda: _render_job(job))
 
 
 @pytest.fixture
@@ -22,8 +26,7 @@ def jobs(tmp_path):
 
 
 def test_notes_are_printed_as_plain_lines_until_the_next_report(jobs, capsys):
-    shown = jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb")))
-    emit({}, False, lambda: _render_job(shown))
+    _print_job(jobs.report(JobReport(RUN, notes=("idle", "a\x1b[2J\nb"))), False)
     lines = capsys.readouterr().out.splitlines()
     assert [line.split() for line in lines[-2:]] == [["note", "idle"], ["note", "a?[2J?b"]]
     assert msgspec.to_builtins(jobs.report(JobReport(RUN)))["notes"] == ()
