@@ -1,7 +1,8 @@
-# A node in a container: `docker build -t econode .`, then compose.yaml beside it.
+# A node in a container: `docker build -t econode .`, then see docs/containers.md.
 #
-# BASE_IMAGE is any Debian-like image with Python 3.11 to 3.14 and venv. The build needs pip's index;
-# a machine that has its own passes its configuration: --secret id=pipconf,src=/etc/pip.conf
+# BASE_IMAGE is any Debian-like image with Python 3.11 to 3.14 and venv. The build needs apt's mirror
+# and pip's index. A machine that has its own index passes its configuration:
+#   --secret id=pipconf,src=/etc/pip.conf
 ARG BASE_IMAGE=python:3.11-slim-bookworm
 
 FROM ${BASE_IMAGE} AS build
@@ -32,6 +33,8 @@ RUN --mount=type=secret,id=pipconf,target=/etc/pip.conf,required=false \
 FROM ${BASE_IMAGE}
 LABEL org.opencontainers.image.title="econode" \
       org.opencontainers.image.licenses="Apache-2.0"
+RUN apt-get update -qq && apt-get install -y -qq --no-install-recommends bubblewrap \
+    && rm -rf /var/lib/apt/lists/*
 RUN useradd --system --uid 10001 --user-group --no-create-home --home-dir /data econode \
     && mkdir /data && chown econode:econode /data && chmod 0700 /data
 COPY --from=build /app /app

@@ -281,8 +281,8 @@ debian-test: ## Test and devnet in a bare Debian root (needs root and debootstra
 guest-test: ## Services, a reboot, an upgrade and removal in an emulated Debian (needs root, qemu and debootstrap)
 	@bash .ci/guest-test
 
-image-test: ## Build the image and run four containers (needs root, buildah, podman and debootstrap)
-	@bash .ci/image-test
+image-test: setup-dev ## Run the manual's containers under a Docker engine of their own (needs root, dockerd, buildah and debootstrap)
+	@bash .ci/image-test $(ARGS)
 
 .PHONY: readme-test
 readme-test: setup-dev ## Paste the README's first lines in a new clone, as an ordinary user (needs root)

@@ -1,16 +1,10 @@
-# A network of four nodes on one machine: `docker compose up --build`, then for example
-#   docker compose exec node1 econode status
-#   docker compose exec node1 econode task submit --capability file-stats --dir /app/node --wait
-# Each node's dashboard is on this machine's loopback, ports 4711 to 4714; the address with its token:
-#   docker compose exec node1 econode dashboard
-# The homes live in the volume `homes`; `docker compose down --volumes` forgets the network.
+# Four independent peers on one machine, which share it with each other: `docker compose up --build`.
+# docs/containers.md shows how to use them. `docker compose down --volumes` forgets the network.
 
-x-node: &node
+x-peer: &peer
   image: econode
+  entrypoint: ["/app/devnet/containers/peer.sh"]
   restart: unless-stopped
-  depends_on:
-    found:
-      condition: service_completed_successfully
   read_only: true
   tmpfs:
     - /tmp
@@ -18,79 +12,112 @@ x-node: &node
     - ALL
   security_opt:
     - no-new-privileges:true
+    # These three let a peer make the sandbox in which it runs another's command.
+    - seccomp=deploy/seccomp.json
+    - systempaths=unconfined
+    - apparmor=${APPARMOR_PROFILE:-unconfined}
   init: true
   stop_grace_period: 40s
-  volumes:
-    - homes:/data
 
-# Inside the container the API must listen on more than loopback, or publishing its port leads nowhere.
-# Outside, `ports` below keeps it on the host's loopback.
-x-api: &api
+x-environment: &environment
+  ECONODE_FOUNDERS: containers=node1:4710,node2:4710,node3:4710,node4:4710
+  # Inside the container the API must listen on more than loopback, or publishing its port leads
+  # nowhere. Outside, `ports` keeps it on the host's loopback.
   ECONODE_API_ADDRESS: 0.0.0.0
   ECONODE_API_REMOTE: "true"
 
-services:
-  found:
-    image: econode
-    build: .
-    entrypoint: ["/app/devnet/containers/found.sh"]
-    command: ["/data", "172.28.47.11", "172.28.47.12", "172.28.47.13", "172.28.47.14"]
-    volumes:
-      - homes:/data
+# Before release 0.6.0 all homes were in the volume `homes`. This moves one to its own, and ends.
+x-upgrade: &upgrade
+  image: econode
+  entrypoint: [python, -m, devnet.containers.move_home]
+  network_mode: none
+  read_only: true
+  cap_drop:
+    - ALL
 
+services:
   node1:
-    <<: *node
+    <<: *peer
+    hostname: node1
     environment:
-      <<: *api
+      <<: *environment
       ECONODE_HOME: /data/node1
+      ECONODE_NETWORK_ANNOUNCE: node1:4710
       ECONODE_API_PORT: "4711"
-    ports:
-      - "127.0.0.1:4711:4711"
-    networks:
-      econode:
-        ipv4_address: 172.28.47.11
+    ports: ["127.0.0.1:4711:4711"]
+    volumes: ["node1:/data"]
+    networks: {econode: {ipv4_address: 172.28.47.11}}
+    depends_on: {upgrade1: {condition: service_completed_successfully}}
 
   node2:
-    <<: *node
+    <<: *peer
+    hostname: node2
     environment:
-      <<: *api
+      <<: *environment
       ECONODE_HOME: /data/node2
+      ECONODE_NETWORK_ANNOUNCE: node2:4710
       ECONODE_API_PORT: "4712"
-    ports:
-      - "127.0.0.1:4712:4712"
-    networks:
-      econode:
-        ipv4_address: 172.28.47.12
+    ports: ["127.0.0.1:4712:4712"]
+    volumes: ["node2:/data"]
+    networks: {econode: {ipv4_address: 172.28.47.12}}
+    depends_on: {upgrade2: {condition: service_completed_successfully}}
 
   node3:
-    <<: *node
+    <<: *peer
+    hostname: node3
     environment:
-      <<: *api
+      <<: *environment
       ECONODE_HOME: /data/node3
+      ECONODE_NETWORK_ANNOUNCE: node3:4710
       ECONODE_API_PORT: "4713"
-    ports:
-      - "127.0.0.1:4713:4713"
-    networks:
-      econode:
-        ipv4_address: 172.28.47.13
+    ports: ["127.0.0.1:4713:4713"]
+    volumes: ["node3:/data"]
+    networks: {econode: {ipv4_address: 172.28.47.13}}
+    depends_on: {upgrade3: {condition: service_completed_successfully}}
 
   node4:
-    <<: *node
+    <<: *peer
+    hostname: node4
     environment:
-      <<: *api
+      <<: *environment
       ECONODE_HOME: /data/node4
+      ECONODE_NETWORK_ANNOUNCE: node4:4710
       ECONODE_API_PORT: "4714"
-    ports:
-      - "127.0.0.1:4714:4714"
-    networks:
-      econode:
-        ipv4_address: 172.28.47.14
+    ports: ["127.0.0.1:4714:4714"]
+    volumes: ["node4:/data"]
+    networks: {econode: {ipv4_address: 172.28.47.14}}
+    depends_on: {upgrade4: {condition: service_completed_successfully}}
+
+  upgrade1:
+    <<: *upgrade
+    build: .
+    command: [/homes/node1, /data/node1]
+    volumes: ["homes:/homes", "node1:/data"]
+
+  upgrade2:
+    <<: *upgrade
+    command: [/homes/node2, /data/node2]
+    volumes: ["homes:/homes", "node2:/data"]
+
+  upgrade3:
+    <<: *upgrade
+    command: [/homes/node3, /data/node3]
+    volumes: ["homes:/homes", "node3:/data"]
+
+  upgrade4:
+    <<: *upgrade
+    command: [/homes/node4, /data/node4]
+    volumes: ["homes:/homes", "node4:/data"]
 
 volumes:
+  node1:
+  node2:
+  node3:
+  node4:
   homes:
 
 networks:
   econode:
     ipam:
       config:
-        - subnet: 172.28.47.0/24
+        - subnet: 172.28.47.0/24 # the genesis of a network from `homes` names these addresses

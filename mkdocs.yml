@@ -54,6 +54,7 @@ nav:
       - credits.md
       - owner.md
       - machines.md
+      - containers.md
       - operations.md
       - faq.md
       - glossary.md

@@ -31,7 +31,7 @@ from node.home.config import Config
 from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_VALID_MS, KeptContact
 from node.home.distance import choose_varied, find_distance
 from node.home.folder import Home
-from node.home.interfaces import add_lan_address, expand_wildcards
+from node.home.interfaces import add_lan_address, expand_wildcards, list_container_names
 from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.replay import Replayed, replay
@@ -239,7 +239,7 @@ class NodeContext:
         if self.config.network.announce:
             return add_lan_address(self.config.network.announce, self.transport.listen_addresses())
         listening = (*self.transport.listen_addresses(), *self.transport.ipv6_addresses)
-        local = expand_wildcards(listening)
+        local = (*expand_wildcards(listening), *list_container_names(listening))
         if self.outside_address:
             return (self.outside_address, *local)
         observed = [self.observed_address] if self.observed_address else []

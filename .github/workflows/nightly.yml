@@ -76,7 +76,7 @@ jobs:
           persist-credentials: false
       - run: sudo REQUIRE_ALL=1 .ci/programs
       - run: >-
-          sudo apt-get install -y buildah podman runc debootstrap debian-archive-keyring
+          sudo apt-get install -y buildah debootstrap debian-archive-keyring
           qemu-system-x86 prometheus python3-venv
       - run: pipx install kubernetes-validate
       - run: sudo env "PATH=$PATH" REQUIRE_ALL=1 ${{ matrix.command }}

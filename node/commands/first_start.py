@@ -12,6 +12,7 @@ from node.commands.common import hint
 from node.commands.home import close_to_group, make_files, put_genesis
 from node.features.joining.invitations.commands.join import enter, read_invitation
 from node.features.joining.invitations.commands.mine import check_mine
+from node.features.joining.invitations.commands.roles import name_after_machine
 from node.machine.interrupts import begin_service
 
 if TYPE_CHECKING:
@@ -94,6 +95,7 @@ def _enter_network(home: "Home") -> None:
         return
     if not home.is_initialised():
         make_files(home, [], seal=False)
+        name_after_machine(home, as_json=False)
     if founders:
         _found_network(home, founders)
     elif text := read_given("GENESIS"):

@@ -91,7 +91,7 @@ async def _serve(
     import trio
 
     from identity.keys import compute_peer_id
-    from node.home.addresses import describe_reach
+    from node.home.addresses import advise_publishing, describe_reach
     from node.home.interfaces import expand_wildcards
     from node.links.relay import read_limits
     from node.links.relay_server import serve_relay
@@ -103,6 +103,8 @@ async def _serve(
             address = address or (config.network.announce or expand_wildcards(bound))[0]
             name = f"{compute_peer_id(key.public)}@{address}"
             hint(f"relaying at {address}, {describe_reach(address)}", as_json)
+            if advice := advise_publishing(address):
+                hint(advice, as_json)
             hint("the founder starts its node with this command, and then invites:", as_json)
             show({"relay": name}, as_json, lambda: [f"econode up --relay {name}"])
             await anext(signals)

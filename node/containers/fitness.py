@@ -14,26 +14,27 @@ import trio
 from econode.selling.calling import RunFailed
 from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.container import open_container
+from node.containers.engine_options import explain_walls
 from node.containers.spec import Mount, Spec
+from node.machine import engines
 from node.machine.priority import NORMAL
 from node.native import folders
 from node.native.system_calls import MACHINES
 from node.work.limits import Limits
 
-ROOT = Path("/")
 _OLDEST_LINUX = (5, 14)
 """The first release that limits processes for each user namespace."""
 _NAMESPACE_SYSCTLS = {"user.max_user_namespaces": 15_000, "kernel.unprivileged_userns_clone": 1}
-_IN_DOCKER = (
-    "the node runs in a container that forbids namespaces; the machine's owner can run it on the "
-    "host, or as an ordinary user with `--security-opt seccomp=unconfined --security-opt "
-    "apparmor=unconfined --security-opt systempaths=unconfined`"
-)
 _APPARMOR = (
     "AppArmor forbids user namespaces; the machine's owner can permit them for the system's "
     "bubblewrap by `sudo apt install bubblewrap apparmor-profiles && sudo cp "
     "/usr/share/apparmor/extra-profiles/bwrap-userns-restrict /etc/apparmor.d/ && "
     "sudo apparmor_parser -r /etc/apparmor.d/bwrap-userns-restrict`"
+)
+_APPARMOR_IN_ENGINE = (
+    "the host's AppArmor forbids user namespaces to a container without a profile; the machine's "
+    "owner can load the profile deploy/apparmor, and give it to the container: see "
+    "docs/containers.md"
 )
 
 
@@ -58,13 +59,13 @@ async def find_obstacle(scratch: Path) -> str:
         return NOT_INSTALLED
     failure = (await try_command(scratch, ["true"])).failure
     if re.search("namespace|not permitted|denied", failure):
-        return f"{_explain_refusal()} ({failure})"
+        return f"{await trio.to_thread.run_sync(_explain_refusal)} ({failure})"
     return failure
 
 
 def _read_sysctl(name: str) -> str:
     """The value of a sysctl; empty if the kernel lacks or hides it."""
-    path = ROOT / "proc/sys" / name.replace(".", "/")
+    path = engines.ROOT / "proc/sys" / name.replace(".", "/")
     return path.read_text().strip() if os.access(path, os.R_OK) else ""
 
 
@@ -73,10 +74,10 @@ def _explain_refusal() -> str:
         if _read_sysctl(name) == "0":
             remedy = f"the machine's owner can run `sudo sysctl {name}={value}`"
             return f"user namespaces are turned off; {remedy}"
-    if any((ROOT / name).exists() for name in (".dockerenv", "run/.containerenv")):
-        return _IN_DOCKER
+    if (engine := engines.find_engine()) and (missing := explain_walls(engine)):
+        return missing
     if _read_sysctl("kernel.apparmor_restrict_unprivileged_userns") == "1":
-        return _APPARMOR
+        return _APPARMOR_IN_ENGINE if engine else _APPARMOR
     remedy = "the machine's owner can permit them in the service or container that runs the node"
     return f"the system refuses user namespaces or mounts in them; {remedy}"
 

@@ -9,6 +9,7 @@ from typing import NamedTuple
 from econode.text.quantities import Unclear, read_whole, tidy
 from identity import keys
 from identity.errors import InvalidKey
+from node.machine.engines import is_bridged
 from node.problem import Problem
 
 PORT_MAX = 65_535
@@ -234,9 +235,22 @@ def describe_reach(address: str) -> str:
     kind, host = address.split("/")[1:3]
     if _LOOPBACK.match(address) or host == "localhost":
         return "which no other machine reaches"
+    if is_bridged(host):
+        return "which only other containers in the same container network reach"
     if kind in _FAMILIES and not ipaddress.ip_address(host).is_global:
         return "which only machines in your local network or VPN reach"
     return "whose port your firewall must let in"
+
+
+def advise_publishing(address: str) -> str:
+    """How other machines get to reach a container's own multiaddr; empty for any other address."""
+    _, _, host, _, port, *_ = address.split("/")
+    if not is_bridged(host):
+        return ""
+    return (
+        f"for other machines, publish the port by `-p {port}:{port}`, and add `--address"
+        f" HOST:{port}` with the address of the machine that runs this container"
+    )
 
 
 def render_host_port(address: str) -> str:

@@ -72,6 +72,15 @@ def find_home(flag: Path | None, environment: Mapping[str, str] | None = None) -
     return Home(path.expanduser().absolute())
 
 
+def _is_hidden_holder(pid: str) -> bool:
+    """Whether no process that has this id here holds a lock. Only Linux tells that."""
+    try:
+        rows = [line.split() for line in Path("/proc/locks").read_text().splitlines()]
+    except OSError:
+        return False
+    return not any(row[1] == "FLOCK" and row[4] == pid for row in rows)
+
+
 class Home:
     """The paths and files in one node's home. Methods raise Problem, with a remedy."""
 
@@ -185,19 +194,24 @@ class Home:
                 fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 owner = os.pread(descriptor, 32, 0).decode("ascii", "replace").strip()
-                raise Problem(
-                    "home-in-use",
-                    f"process {owner or '(unknown)'} is using this home (the node's folder)",
-                    where=str(self.path),
-                    remedy="if that is your node, it runs already: `econode status` shows it, and"
-                    " `econode down` stops it. A second node needs another folder, by --home",
-                    status=409,
-                ) from None
+                raise self._explain_use(owner) from None
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, f"{os.getpid()}\n".encode(), 0)
             yield
         finally:
             os.close(descriptor)
+
+    def _explain_use(self, owner: str) -> Problem:
+        user = f"process {owner or '(unknown)'}"
+        remedy = (
+            "if that is your node, it runs already: `econode status` shows it, and"
+            " `econode down` stops it. A second node needs another folder, by --home"
+        )
+        if owner and _is_hidden_holder(owner):
+            user = "a node in another container, or on another machine,"
+            remedy = "stop that one there. A second node needs its own volume or folder"
+        detail = f"{user} is using this home (the node's folder)"
+        return Problem("home-in-use", detail, where=str(self.path), remedy=remedy, status=409)
 
     def list_secrets(self) -> list[Path]:
         """The existing files that no other user may read."""

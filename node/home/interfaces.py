@@ -7,8 +7,16 @@ from pathlib import Path
 
 import ifaddr
 
-from node.home.addresses import format_tcp_address, is_wildcard, list_dialable
+from econode.text.quantities import Unclear
+from node.home.addresses import (
+    find_outward_port,
+    format_tcp_address,
+    is_wildcard,
+    list_dialable,
+    read_address,
+)
 from node.home.distance import Distance, find_distance, find_host_distance
+from node.machine.engines import find_bridged
 
 _IPV6_ADDRESSES = Path("/proc/thread-self/net/if_inet6")
 _DEVICES = Path("/sys/class/net")
@@ -65,6 +73,15 @@ def expand_wildcards(listening: Iterable[str]) -> tuple[str, ...]:
         if address in listening or not address.startswith("/ip4/127.")
     ]
     return tuple(dict.fromkeys([*outward, *on_interfaces]))
+
+
+def list_container_names(listening: Iterable[str]) -> tuple[str, ...]:
+    """This container's host name as a multiaddr. It outlasts a restart, and the address may not."""
+    port = find_outward_port(filter(is_wildcard, listening))
+    if port and (bridged := find_bridged()):
+        with suppress(Unclear):  # an engine takes any text as a host name
+            return (read_address(f"/dns4/{bridged.name}/tcp/{port}"),)
+    return ()
 
 
 def add_lan_address(announced: Sequence[str], listening: Iterable[str]) -> tuple[str, ...]:

@@ -12,6 +12,8 @@ from node.problem import Problem
 FULL_BYTES = 1 << 20
 """A disk with less free space counts as full: SQLite's auxiliary files no longer fit."""
 
+_USER = f"{os.geteuid()}:{os.getegid()}"
+"""As numbers, since a container's user has no name on its host."""
 _KIND_BY_ERRNO = {
     errno.ENOSPC: "full",
     errno.EDQUOT: "full",
@@ -37,7 +39,7 @@ _REASON_AND_REMEDY = {
     ),
     "forbidden": (
         "permission denied",
-        "run it as the owner of the home, or give the files to this user (chown -R)",
+        f"run it as the owner of the home, or give the files to this user (chown -R {_USER})",
     ),
     "failing": ("the disk fails", "look at the system log, and copy the home to another disk"),
     "damaged": ("the file is damaged", ""),

@@ -7,7 +7,13 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from node.client import client
-from node.home.addresses import find_dialable, is_websocket, parse_websocket
+from node.home.addresses import (
+    advise_publishing,
+    describe_reach,
+    find_dialable,
+    is_websocket,
+    parse_websocket,
+)
 from node.home.folder import Home
 from node.machine.local_time import tell_clock
 from node.maintenance.doctor import (
@@ -93,6 +99,9 @@ def check_reachable(home: Home) -> Iterator[Finding]:
                 "listen on an address that ends in /ws, and have the proxy pass Upgrade requests"
                 " on to it (docs/reference/deploy.md)",
             )
+        elif not config.network.announce and (advice := advise_publishing(address)):
+            message = f"others dial {address}, {describe_reach(address)}"
+            yield Finding("reachable", "warn", message, advice)
         elif error:
             yield Finding(
                 "reachable",

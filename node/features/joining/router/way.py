@@ -9,6 +9,8 @@ from ipaddress import IPv4Address, IPv4Network
 from pathlib import Path
 from typing import NamedTuple
 
+from node.machine.engines import is_bridged
+
 _ROUTES = Path("/proc/thread-self/net/route")
 _ROUTE_COMMAND = ("/sbin/route", "-n", "get", "default")
 _UP_THROUGH_GATEWAY = 0x3
@@ -28,13 +30,14 @@ def find_gateway_route(listen: Iterable[str]) -> GatewayRoute | None:
     """Find the default gateway, and the first address in `listen` to which it could forward a port.
 
     Returns None if this machine has no private IPv4 address in the gateway's network, or if the
-    node does not listen on that address.
+    node does not listen on that address. A container's gateway is its engine, and no router.
     """
     gateway = _read_gateway()
     host = gateway and _find_local_address(gateway)
     if (
         not gateway
         or not host
+        or is_bridged(host)
         or not any(IPv4Address(host) in network for network in _PRIVATE_NETWORKS)
     ):
         return None

@@ -26,6 +26,7 @@ from node.features.joining.invitations.commands.mine import (
     UsesOption,
     finish_inviting,
 )
+from node.features.joining.invitations.commands.opening import warn_of_bridge
 from node.home.credits import (
     SPENDABLE,
     choose_credits,
@@ -132,6 +133,7 @@ def invite(
         issued = client.invitations.make(credits, duration_ms, member, seat=not withholds_consent)
     issued = _make_light(issued) if light else issued
     show(issued, json, lambda: [issued.line])
+    warn_of_bridge(issued.line, json)
     options = " --member" if member else ""
     hint(
         "whoever has this line can take the credits: send it to one person, who runs "
@@ -152,6 +154,7 @@ def _invite_own(
             credits = max(1, _fit_credits(uses * default_credits, client, as_json) // uses)
         issued = client.invitations.make(uses * credits, duration_ms, machines=uses)
         show(issued, as_json, lambda: [issued.line])
+        warn_of_bridge(issued.line, as_json)
         finish_inviting(node_home, client, issued, as_json)
 
 
@@ -219,6 +222,7 @@ def show_line(
         issued = client.invitations.show(id_.strip().lower())
     issued = _make_light(issued) if light else issued
     show(issued, json, lambda: [issued.line])
+    warn_of_bridge(issued.line, json)
 
 
 @app.command("remove")

@@ -104,3 +104,15 @@ def tell_opening(client: "NodeClient", as_json: bool) -> "RouterPort | None":
     if router is not None:
         hint("; ".join(filter(None, (router.detail, router.remedy))), as_json)
     return router
+
+
+def warn_of_bridge(line: str, as_json: bool) -> bool:
+    """Warn if an invitation leads only into this container's own network. Returns whether so."""
+    from node.home.addresses import advise_publishing
+    from protocols.invitation import read_line
+
+    advice = [advise_publishing(contact.address) for contact in read_line(line).contacts]
+    if not (advice and all(advice)):
+        return False
+    hint(f"warning: only neighbouring containers can use this invitation; {advice[0]}", as_json)
+    return True

@@ -7,6 +7,7 @@ seller hold more tasks at once. The home is the node's data directory.
 
 import contextlib
 import math
+import re
 import threading
 import time
 from collections.abc import Callable, Sequence
@@ -15,6 +16,7 @@ from typing import TYPE_CHECKING, TypeVar
 from econode.text.quantities import format_count
 from node.commands.common import hint
 from node.commands.member import describe_seat
+from node.machine.engines import find_bridged
 from node.machine.interrupts import has_terminal
 
 if TYPE_CHECKING:
@@ -27,18 +29,23 @@ _BOND_WAITS = (
     " if this node stops before that, run `econode share on` again"
 )
 _TASKS_HELD_MAX = 64
+_CONTAINER_ID = re.compile("[0-9a-f]{12}")
 T = TypeVar("T")
 
 
 def name_after_machine(home: "Home", as_json: bool) -> None:
-    """Name a new node after the first part of its host name, or "node" if that is no valid name."""
+    """Name a new node after the first part of its host name.
+
+    If that is no valid name, or the id that an engine gave a container, the PeerId's end is used.
+    """
     import socket
 
     from node.home.names import NAME_CHARS_MAX, is_name, set_name
 
     host = socket.gethostname().partition(".")[0][:NAME_CHARS_MAX]
-    name = host if is_name(host) else "node"
-    set_name(home.path, home.load_peer_id(), name)
+    me = home.load_peer_id()
+    name = host if is_name(host) and not _CONTAINER_ID.fullmatch(host) else f"node-{me[-4:]}"
+    set_name(home.path, me, name)
     hint(f"peers see this node as {name}; to change that: econode name set NAME", as_json)
 
 
@@ -168,7 +175,15 @@ def wait_for_node(home: "Home") -> "NodeClient":
 def tell_dashboard(home: "Home", as_json: bool) -> None:
     """Print the dashboard's URL. Its token is shown only on a terminal: logs are kept, and read by
     others."""
-    if url := home.find_dashboard():
+    from node.home.config_file import load_config
+
+    url = home.find_dashboard()
+    if url and find_bridged() and not load_config(home.config_path).api.remote:
+        hint(
+            "dashboard: inside this container; to publish it: docs/reference/deploy.md",
+            as_json,
+        )
+    elif url:
         without_token = f"{url.partition('#')[0]} (`econode dashboard` adds the token)"
         hint(f"dashboard: {url if has_terminal() else without_token}", as_json)
 

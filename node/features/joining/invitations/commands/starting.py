@@ -17,6 +17,7 @@ from node.features.joining.invitations.commands.roles import (
 from node.features.joining.invitations.commands.service import start_service
 from node.features.joining.invitations.commands.sharing import describe_sharing, serves_only_own
 from node.features.joining.invitations.commands.upgrading import offer_upgrade
+from node.machine.engines import find_bridged
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -98,4 +99,6 @@ def _print_next_command(start: Start) -> None:
     uses = "`econode exec COMMAND`, or econode.Executor in Python"
     hint(f"to use others' machines: {uses}", start.as_json)
     where = "" if start.is_service else ", in another terminal"
+    if find_bridged():
+        where = ", inside this container"
     hint(f"next{where}: econode status", start.as_json)

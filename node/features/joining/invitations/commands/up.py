@@ -21,6 +21,7 @@ from node.features.joining.invitations.commands.opening import (
     StunOption,
     settle_opening,
     settle_stun,
+    warn_of_bridge,
 )
 from node.features.joining.invitations.commands.roles import (
     awaits_partners,
@@ -165,6 +166,8 @@ def _store_relay(home: "Home", relay: str | None) -> None:
 
 def _print_document(home: "Home", client: "NodeClient") -> None:
     invitation = _try_inviting(home, client)
+    if invitation:
+        warn_of_bridge(invitation.line, False)
     links = {"invitation": invitation and invitation.line, "dashboard": home.find_dashboard()}
     show(describe_home(home) | links | {"router": client.status().router}, True, list)
 
@@ -230,7 +233,8 @@ def _print_invitation(home: "Home", client: "NodeClient") -> None:
     hint(f"They will dial {reach}.", False)
     if status.outside and status.outside.nat == "changes-ports" and not (status.relays or outside):
         hint(f"Your router changes ports. If a partner cannot connect, {WAYS_OUT}", False)
-    hint("To give another address: econode up --address HOST:PORT", False)
+    if not warn_of_bridge(issued.line, False):
+        hint("To give another address: econode up --address HOST:PORT", False)
     hint("For an invitation with other terms: econode invite --help", False)
 
 

@@ -1,0 +1,358 @@
+"""The manual's lines for containers, under a real Docker. `make image-test` prepares and runs this.
+
+The tests run in the engine's own network namespace, where HOST is the machine's address.
+"""
+
+import json
+import os
+import re
+import shutil
+import subprocess
+import sys
+import sysconfig
+import urllib.error
+import urllib.request
+from pathlib import Path
+
+import pytest
+
+from tests.system.network import ROOT, make_environment, wait_until
+from tests.system.pages import list_shown
+
+pytestmark = [pytest.mark.networks, pytest.mark.timeout(900)]
+
+WORK = Path(os.environ["IMAGE_TEST_WORK"])
+HOST = "192.0.2.7"
+START_S_MAX = 120
+NODES = ("node1", "node2", "node3", "node4")
+SHOWN = [
+    line
+    for page in ("containers.md", "extras/guide.md")
+    for line in list_shown(ROOT / "docs" / page)
+]
+INDEX = f"-e PIP_NO_INDEX=true -e PIP_FIND_LINKS=/wheels -e UV_OFFLINE=1 -v {WORK}/wheels:/wheels"
+FUNCTION = """
+import econode
+with econode.Executor(local=0) as pool:
+    print(pool.submit(pow, 2, 10).result(120))
+"""
+
+
+def find_shown(part):
+    (line,) = [line for line in SHOWN if part in line]
+    return line
+
+
+TASKS = find_shown("file-stats --dir /app/node")
+
+
+def shell(line, code=0, cwd=ROOT, **variables):
+    """What the line prints. With the code None it may fail."""
+    path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
+    variables |= {"PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"], "HOME": str(Path.home())}
+    done = subprocess.run(
+        ["bash", "-c", line],
+        cwd=cwd,
+        env=make_environment() | variables,
+        stdin=subprocess.DEVNULL,
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
+        text=True,
+        check=False,
+    )
+    assert code in (None, done.returncode), f"{line}\n{done.stdout}"
+    return done.stdout
+
+
+def wait_printed(line, pattern, **options):
+    printed = [""]
+
+    def search():
+        printed[0] = shell(line, None, **options)
+        return re.search(pattern, printed[0])
+
+    try:
+        return wait_until(search, pattern, START_S_MAX)[0]
+    except AssertionError as error:
+        raise AssertionError(f"{error}\n{printed[0]}") from None
+
+
+def wait_invitation(container):
+    return wait_printed(f"docker logs {container}", r"econode1-\S+\n").strip()
+
+
+def wait_payment(payer, payee):
+    """Containers are linked if a payment of the one that does not keep the ledger is ordered."""
+    peer = shell(f"docker exec {payee} econode id").partition("@")[0]
+    wait_printed(f"docker exec {payer} econode stake transfer {peer} 5 && echo PAID", "PAID")
+
+
+def use_image(name):
+    shell(f"docker tag econode-{name} econode")
+
+
+def add_options(line, options):
+    return line.replace("docker run", f"docker run {options}")
+
+
+@pytest.fixture(autouse=True)
+def _clean_engine():
+    use_image("new")
+    yield
+    for name in shell("docker ps -a --format '{{.Names}}'").split():
+        print(f"--- {name}\n{shell(f'docker logs --tail 25 {name}', None)}")
+        shell(f"docker rm -f {name}")
+    shell("docker volume ls -q | xargs -r docker volume rm && docker network prune -f")
+
+
+class Partner:
+    """A node on the machine itself, and its owner's copy of the README's example."""
+
+    def __init__(self, folder):
+        self.project = Path(shutil.copytree(ROOT / "devnet/example", folder / "example"))
+        self.log = folder / "log"
+        self.variables = {"ECONODE_HOME": str(folder / "home")}
+        self.process = None
+
+    def start(self, *arguments):
+        command = [sys.executable, "-m", "node.cli", *arguments]
+        with self.log.open("w") as log:
+            self.process = subprocess.Popen(
+                [*command, "--listen", "/ip4/0.0.0.0/tcp/4720"],
+                env=make_environment() | self.variables,
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+            )
+
+    def found(self, *options):
+        self.start("up", "--address", f"{HOST}:4720", *options)
+        return wait_printed(f"cat {self.log}", r"econode1-\S+\n").strip()
+
+    def type(self, line, code=0):
+        return shell(line, code, self.project, **self.variables)
+
+    def wait_offer(self, pattern):
+        wait_printed("econode status --json", pattern, **self.variables)
+
+    def run_example(self):
+        self.wait_offer(r'"runs_commands": true')
+        shutil.rmtree(self.project / "results", ignore_errors=True)
+        printed = self.type("PATH=/usr/bin:$PATH econode exec -y -- python3 train.py")
+        assert "the loss fell" in printed
+        assert (self.project / "results/loss.csv").exists()
+        return printed
+
+
+@pytest.fixture
+def partner(tmp_path):
+    made = Partner(tmp_path)
+    yield made
+    if made.process:
+        made.process.terminate()
+        made.process.wait()
+
+
+def test_one_line_joins_and_sells_also_after_a_restart(partner):
+    shell(find_shown("docker run").replace("econode1-...", partner.found()))
+    assert "lab" in partner.run_example()
+    shell(find_shown("docker exec econode econode status"))
+    status = shell("docker exec econode cat /proc/self/status")
+    assert re.search(r"Uid:\s+10001.*CapBnd:\s+0+\n.*NoNewPrivs:\s+1", status, re.S)
+    assert "Read-only" in shell("docker exec econode touch /var/tmp/x", 1)
+    assert partner.type("econode exec -- sh -c '! test -e /data && ! unshare -U true'")
+
+    second = shell("docker run --rm -v econode:/data econode start", None)
+    assert "a node in another container" in second
+
+    shell("docker restart econode")
+    partner.run_example()
+    shell("docker exec econode python -m node.healthcheck")
+    shell(find_shown("docker stop"))
+    assert shell("docker inspect -f '{{.State.ExitCode}}' econode") == "0\n"
+
+
+def test_the_walls_hold_inside_that_peer(partner):
+    mounts = f"-v {sysconfig.get_path('purelib')}:/tools:ro -v {ROOT}/tests:/app/tests:ro"
+    line = find_shown("docker run").replace("econode1-...", partner.found())
+    shell(add_options(line, mounts))
+    partner.wait_offer(r'"runs_commands": true')
+    start = "import site; site.addsitedir('/tools'); import pytest, sys; sys.exit(pytest.main())"
+    files = " ".join(
+        f"tests/containers/test_{name}.py"
+        for name in ("walls", "programs", "shells_and_ports", "granted_folders")
+    )
+    printed = shell(
+        "docker exec -w /app -e REQUIRE_CONTAINERS=1 -e HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"
+        f' econode python -c "{start}" -p no:cacheprovider --basetemp /data/tests --strict-skips'
+        f" {files}"
+    )
+    print(printed)
+    assert int(re.search(r"(\d+) passed", printed)[1]) > 30
+
+
+def test_the_same_line_upgrades_a_peer_of_the_former_release(partner):
+    line = find_shown("docker run").replace("econode1-...", partner.found())
+    use_image("former")
+    shell(line)
+    wait_printed("docker logs econode", "tasks arrive automatically")
+    identity = shell("docker exec econode econode id")
+    use_image("new")
+    shell(f"{find_shown('docker stop')} && {find_shown('docker rm')} && {line}")
+    partner.run_example()
+    assert shell("docker exec econode econode id") == identity
+    shell("docker exec econode econode ledger verify")
+
+
+@pytest.mark.parametrize("given", ["", "seccomp=deploy/seccomp.json", "systempaths=unconfined"])
+def test_with_options_missing_a_peer_names_them_and_still_trades(partner, given):
+    option = f"--security-opt {given}" if given else ""
+    invitation = partner.found("--share")
+    shell(f"docker run -d --name econode {INDEX} {option} econode join {invitation} --share")
+    warning = wait_printed("docker logs econode", "warning: .*--security-opt.*")
+    needed = {"seccomp=deploy/seccomp.json", "systempaths=unconfined"}
+    assert set(re.findall(r"--security-opt ([^\s`]+)", warning)) == needed - {given}
+    if not given:
+        wait_printed("docker logs econode", "tasks arrive automatically")
+        sold = shell(f"docker exec econode python -c '{FUNCTION}'")
+        assert "1024" in sold
+        assert "1024" in partner.type(f"python -c '{FUNCTION}'")
+        inside = "docker exec -w /tmp/example econode"
+        shell("docker exec econode cp -rT /app/devnet/example /tmp/example")
+        assert "the loss fell" in shell(f"{inside} econode exec -y -- python3 train.py")
+
+
+def test_a_founder_names_the_machines_address(partner):
+    line = find_shown("docker run").replace("econode join econode1-... --share", "{}")
+    shell(line.format("econode up --share"))
+    printed = wait_printed("docker logs econode", r"(?s).*invite --help")
+    assert "-p 4710:4710`, and add `--address HOST:4710`" in printed
+    assert "local network" not in printed
+    assert "--open-port" not in printed
+    assert "--address HOST:4710" in shell("docker exec econode econode invite")
+    assert "--address HOST:4710" in shell("docker exec econode econode doctor", None)
+
+    shell(f"docker rm -f econode && {line.format(find_shown('--share --address').strip())}")
+    wait_printed("docker exec econode econode status && echo RUNS", "RUNS")
+    printed = shell("docker exec econode econode invite")
+    assert "warning" not in printed
+    partner.start("join", re.search(r"econode1-\S+", printed)[0])
+    partner.run_example()
+
+
+def test_the_hosts_network_is_no_bridge():
+    shell("docker run -d --name econode --network host econode up")
+    assert "neighbouring" not in wait_printed("docker logs econode", r"(?s).*invite --help")
+
+
+def test_peers_with_swapped_addresses_find_each_other_by_name():
+    def read_address(name):
+        return shell(f"docker inspect -f '{{{{.NetworkSettings.Networks.lab.IPAddress}}}}' {name}")
+
+    run = "docker run -d --network lab -e ECONODE_NETWORK_MULTICAST=false"
+    shell(f"docker network create lab && {run} --name ann econode up")
+    shell(f"{run} --name bob econode join {wait_invitation('ann')}")
+    wait_payment("bob", "ann")
+    names = {wait_printed(f"docker logs {x}", r"node as \S+") for x in ("ann", "bob")}
+    assert len(names) == 2
+    before = read_address("ann"), read_address("bob")
+    shell("docker stop ann bob && docker start bob && docker start ann")
+    assert (read_address("bob"), read_address("ann")) == before
+    wait_payment("bob", "ann")
+
+
+def test_a_folder_of_another_user_is_explained(tmp_path):
+    tmp_path.chmod(0o755)
+    assert "chown -R 10001:10001" in shell(f"docker run --rm -v {tmp_path}:/data econode up", None)
+
+
+class Compose:
+    """Types the manual's lines. The images are built already: the engine reaches no mirror."""
+
+    def __init__(self, folder=ROOT):
+        self.options = {"cwd": folder, "COMPOSE_PROJECT_NAME": "peers"}
+
+    def type(self, line, code=0):
+        return shell(line.replace(" --build", " --no-build --pull never"), code, **self.options)
+
+    def wait_sellers(self):
+        pattern = r'(?s)("runs_commands": true.*){4}'
+        wait_printed("docker compose exec node1 econode status --json", pattern, **self.options)
+
+    def run_example(self):
+        self.type("docker compose exec node1 rm -rf /tmp/example")
+        self.type(find_shown("cp -rT"))
+        printed = self.type(find_shown("train.py"))
+        assert "the loss fell" in printed
+        assert "results/loss.csv" in printed
+        return printed
+
+    def list_identities(self):
+        lines = [self.type(f"docker compose exec {node} econode id") for node in NODES]
+        return [line.partition("@")[0] for line in lines]
+
+    def check_keys_are_apart(self):
+        for node in NODES:
+            found = self.type(f"docker compose exec {node} find / -name node.key 2>/dev/null", None)
+            assert found == f"/data/{node}/node.key\n"
+
+
+def ask_dashboard(path, data=None, **headers):
+    request = urllib.request.Request(f"http://127.0.0.1:4711{path}", data, headers)
+    try:
+        answer = urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request)
+    except urllib.error.HTTPError as error:
+        answer = error
+    with answer:
+        return answer.status, answer.read()
+
+
+def check_dashboard(token):
+    bearer = {"Authorization": f"Bearer {token}"}
+    assert b'src="dashboard/main.js"' in ask_dashboard("/")[1]
+    assert ask_dashboard("/v1/status")[0] == 401
+    assert ask_dashboard("/v1/status", Host="evil.example", **bearer)[0] == 421
+    assert json.loads(ask_dashboard("/v1/status", **bearer)[1])["n"] == 4
+    kinds = {"Content-Type": "application/json", "Accept": "application/json, text/event-stream"}
+    listing = json.dumps({"jsonrpc": "2.0", "id": 1, "method": "tools/list"}).encode()
+    assert b'"delegate"' in ask_dashboard("/mcp", listing, **bearer, **kinds)[1]
+
+
+def test_four_peers_of_compose_outlive_any_one():
+    compose = Compose()
+    compose.type(find_shown("compose up"))
+    compose.run_example()
+    compose.check_keys_are_apart()
+    url = compose.type(find_shown("node1 econode dashboard"))
+    check_dashboard(re.search(r"token=(\S+)", url)[1])
+    compose.type(TASKS)
+    for node in NODES[1:]:
+        compose.wait_sellers()
+        compose.type(f"docker compose kill {node}")
+        assert node not in compose.run_example()
+        compose.type(find_shown("compose up"))
+
+    identities = compose.list_identities()
+    compose.type("docker compose exec node2 econode share off")
+    compose.type(f"docker compose down && {find_shown('compose up')}")
+    assert compose.list_identities() == identities
+    compose.run_example()
+    assert "this machine is not shared" in compose.type("docker compose logs node2")
+
+
+def test_a_volume_of_the_former_compose_file_keeps_working():
+    former = Compose(WORK / "former")
+    use_image("former")
+    former.type("docker compose up --build -d")
+    wait_printed(f"{TASKS} && echo DONE", "DONE", **former.options)
+    identities = former.list_identities()
+
+    use_image("new")
+    compose = Compose()
+    compose.type(find_shown("compose up"))
+    assert compose.list_identities() == identities
+    compose.check_keys_are_apart()
+    assert shell("docker run --rm -v peers_homes:/h --entrypoint ls econode /h") == "founded\n"
+    compose.run_example()
+    compose.type(TASKS)
+    compose.type("docker compose exec node1 econode ledger verify")
