@@ -40,6 +40,14 @@ class CommandReport(msgspec.Struct, kw_only=True):
     score_before_ppm: int = 0
     score_ppm: int | None = None
     seconds: float = 0.0
+    check: str = ""
+    """With a liar the command is checked, and this is the verdict."""
+    liar: str = ""
+    """The seller that the check has caught."""
+    later_buyer: str = ""
+    later_seller: str = ""
+    """A node that has only heard of the lie, and the winner of its next auction."""
+    later_reason: str = ""
 
 
 def render_report(report: CommandReport) -> list[str]:
@@ -60,12 +68,15 @@ def render_report(report: CommandReport) -> list[str]:
 def _list_rows(report: CommandReport) -> list[tuple[str, str]]:
     if report.skipped:
         return [("command", f"skipped: {report.skipped}")]
-    rows = [("command", f"{report.buyer} runs `{TYPED}`")]
+    typed = TYPED.replace(" -- ", " --check -- ") if report.check else TYPED
+    rows = [("command", f"{report.buyer} runs `{typed}`")]
     if report.bids:
         # Each bid begins with its price and its wait.
         bids = [", ".join(bid.split(", ")[:2]).partition("bid of ")[2] for bid in report.bids]
         rows += [("" if index else "bids", bid) for index, bid in enumerate(bids)]
-        rows.append(("winner", f"{report.seller}, since {report.bids[0].rpartition('; ')[2]}"))
+        winner = bids[0].partition(":")[0]
+        rows.append(("winner", f"{winner}, since {report.bids[0].rpartition('; ')[2]}"))
+    rows.append(("check", report.check))
     rows.append(("output", report.output))
     if report.folder:
         rows.append(("came back", f"{' and '.join(report.files)}, equal to a local run's"))
@@ -79,5 +90,8 @@ def _list_rows(report: CommandReport) -> list[tuple[str, str]]:
         scores = f"{report.score_before_ppm / 1e6:.3f}, and now {report.score_ppm / 1e6:.3f}"
         rows.append(("reputation", f"{report.observer} bought nothing, but has heard by gossip"))
         rows.append(("", f"of {report.seller}'s work: its score was {scores}"))
+    if report.later_seller:
+        heard = f"{report.later_buyer} has heard of the lie by gossip. Its own command goes to"
+        rows.append(("next auction", f"{heard} {report.later_seller}, since {report.later_reason}"))
     rows.append(("FAILED", report.failure))
     return rows

@@ -1,7 +1,8 @@
 """Sends the bundled project through the real `econode exec`, and follows what comes of it.
 
 Node 1 buys. Each stage checks what it reports: the files against a local run, the payment in each
-node's ledger file, and the rating at a node that took no part in the trade.
+node's ledger file, and the rating at a node that took no part in the trade. With a liar the command
+is checked, and the last stage is another node's auction, which the liar must lose.
 """
 
 import base64
@@ -15,6 +16,7 @@ import time
 import venv
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import msgspec
 
@@ -30,6 +32,7 @@ from econode.machine.cache_folder import CACHE_VARIABLE, find_cache
 from node.client.client import NodeClient, connect
 from node.features.calls.calls import routes as call_routes
 from node.features.calls.calls.claims import AT_ONCE_CLAIM_FEES
+from node.features.pooling.exec.routes import BIDS
 from node.features.tasks.jobs import routes as job_routes
 from node.machine.files import write_atomic
 from node.machine.installation import make_command
@@ -70,11 +73,16 @@ class FirstCommand:
             position = buyer.status().position
             rated = {node: self._count_rated(buyer, node) for node in self._nodes}
         scores = {node: self._read_scores(node) for node in self._nodes[1:]}
-        summary = self._execute()
+        self._copy_project()
+        options = ["--check"] if self._network.plan.find_forger() else []
+        summary, self._report.output = self._execute(self._buyer, "project", options)
         seller = next(node for node in self._nodes if node.peer_id == summary.partner)
         self._note_award(summary, seller)
         self._check_files(summary)
         self._follow_payment(seller, position)
+        if summary.check is not None:
+            self._follow_lie(summary.check)
+            return
         observer = next(node for node in self._nodes[1:] if node != seller)
         self._report.observer = observer.name
         self._report.score_before_ppm = scores[observer].get(seller.peer_id, 0)
@@ -82,31 +90,34 @@ class FirstCommand:
 
     # --- the command and its files ----------------------------------------------------------------
 
-    def _execute(self) -> Summary:
-        """Run the command in a new copy of the project, and the program itself in another."""
+    def _copy_project(self) -> None:
+        """Make new copies of the project, and run the program itself in one of them."""
         shutil.rmtree(self._folder, ignore_errors=True)
-        for name in ("project", "local"):
+        for name in ("project", "later", "local"):
             (self._folder / name).mkdir(parents=True)
             shutil.copy(PROGRAM, self._folder / name)
         # With an empty environment, nothing is fetched from an index, whichever Python this is.
         venv.create(self._folder / "python", symlinks=True)
+        local = [sys.executable, "-I", PROGRAM.name]
+        subprocess.run(local, cwd=self._folder / "local", capture_output=True, check=True)
+
+    def _execute(self, buyer: NodePlan, copy: str, options: list[str]) -> tuple[Summary, str]:
+        """Run the command in a copy of the project. Also returns its output."""
         summary_path = self._folder / "summary.json"
         output_path = self._folder / "output.txt"
         _, verb, *words = shlex.split(TYPED)
-        command = [*make_command("node.cli"), verb, "--yes", "--json", *words]
+        command = [*make_command("node.cli"), verb, "--yes", "--json", *options, *words]
         with open(summary_path, "wb") as summary_file, open(output_path, "wb") as output_file:
             process = subprocess.Popen(
                 command,
-                cwd=self._folder / "project",
-                env=self._make_environment(),
+                cwd=self._folder / copy,
+                env=self._make_environment(buyer),
                 stdin=subprocess.DEVNULL,
                 stdout=summary_file,
                 stderr=output_file,
                 start_new_session=True,  # Ctrl-C reaches the devnet alone
             )
         try:
-            local = [sys.executable, "-I", PROGRAM.name]
-            subprocess.run(local, cwd=self._folder / "local", capture_output=True, check=True)
             self._wait("running a command", lambda: process.poll() is not None, "it did not end")
         finally:
             process.kill()
@@ -114,21 +125,25 @@ class FirstCommand:
         lines = output_path.read_text(errors="replace").splitlines()
         if process.returncode:
             raise _fail(f"it ended with {process.returncode}: {' '.join(lines[-3:])}")
-        self._report.output = " ".join(x for x in lines if not x.startswith("econode: "))
-        return msgspec.json.decode(summary_path.read_bytes(), type=Summary)
+        output = " ".join(x for x in lines if not x.startswith("econode: "))
+        return msgspec.json.decode(summary_path.read_bytes(), type=Summary), output
 
-    def _make_environment(self) -> dict[str, str]:
+    def _make_environment(self, buyer: NodePlan) -> dict[str, str]:
         python = self._folder / "python"
         return build_environment(os.environ) | {
-            "ECONODE_HOME": str(get_home(self._network.folder, self._buyer).path),
+            "ECONODE_HOME": str(get_home(self._network.folder, buyer).path),
             CACHE_VARIABLE: str(self._folder / "cache"),
             "VIRTUAL_ENV": str(python),
             "PATH": os.pathsep.join([str(python / "bin"), *os.get_exec_path()]),
         }
 
+    def _read_bids(self, buyer: NodePlan, summary: Summary) -> tuple[str, ...]:
+        with self._connect(buyer) as node:
+            notes = node.call(job_routes.SHOW, prefix=summary.job).notes
+        return tuple(note for note in notes if "bid of " in note)
+
     def _note_award(self, summary: Summary, seller: NodePlan) -> None:
-        with self._connect(self._buyer) as buyer:
-            self._report.bids = buyer.call(job_routes.SHOW, prefix=summary.job).notes
+        self._report.bids = self._read_bids(self._buyer, summary)
         self._report.seller = seller.name
         self._report.cost = summary.cost
 
@@ -192,6 +207,32 @@ class FirstCommand:
 
         self._wait("gossiping the rating", has_spread, f"{observer.name} got no rating")
         self._report.score_ppm = self._read_scores(observer)[seller.peer_id]
+
+    def _follow_lie(self, check: dict[str, Any]) -> None:
+        """Let the honest seller with the highest price buy, once it has heard of the lie."""
+        report = self._report
+        report.check = check["detail"]
+        liar = self._network.plan.find_forger()
+        assert liar is not None
+        if liar.peer_id not in check["outvoted"]:  # an earlier run on this devnet has caught it
+            return
+        report.liar = liar.name
+        honest = [node for node in self._nodes[1:] if node.role == "agent"]
+        buyer = max(honest, key=lambda node: (node.price_base, node.number))
+
+        def has_heard() -> bool:
+            with self._connect(buyer) as node:
+                bids = {bid.peer: bid for bid in node.call(BIDS).bids if not bid.obstacle}
+            do_all_bid = all(x.peer_id in bids for x in (*honest, liar) if x != buyer)
+            return do_all_bid and bids[liar.peer_id].loss > 0
+
+        self._wait("gossiping the lie", has_heard, f"{buyer.name} did not hear of the lie")
+        summary, _ = self._execute(buyer, "later", [])
+        if summary.partner == liar.peer_id:
+            raise _fail(f"{liar.name} has won an auction of {buyer.name} after its lie")
+        report.later_buyer = buyer.name
+        report.later_seller = next(x.name for x in self._nodes if x.peer_id == summary.partner)
+        report.later_reason = self._read_bids(buyer, summary)[0].rpartition("; ")[2]
 
     def _count_rated(self, node: NodeClient, seller: NodePlan) -> int:
         """The seller's delivered work, by the buyer's summary as `node` holds it."""

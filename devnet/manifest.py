@@ -82,6 +82,10 @@ class Manifest(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=
         """All nodes that violate the protocol, in whatever way."""
         return [node for node in self.nodes if node.role in BYZANTINE]
 
+    def find_forger(self) -> NodePlan | None:
+        """The one liar that also sells commands. Two would confirm each other's results."""
+        return next((node for node in self.nodes if node.role == "liar"), None)
+
     def has_attackers(self) -> bool:
         """Whether a node does more harm than to return wrong results of tasks."""
         return any(node.role != "liar" for node in self.list_liars())

@@ -131,9 +131,13 @@ class Devnet:
         self._setup_s = time.monotonic() - self._started_s
 
     def wait_for_bids(self) -> None:
-        """Wait until each honest seller bids for the buyer's commands. A liar sells only tasks."""
+        """Wait until each honest seller bids for the buyer's commands, and a forger with a bond."""
         sellers = {node.peer_id for node in self.plan.nodes[1:] if node.role != "liar"}
         with client.connect(self._home(self.plan.nodes[0])) as buyer:
+            if (forger := self.plan.find_forger()) and buyer.stake(forger.peer_id).accounts[
+                0
+            ].bonded:
+                sellers.add(forger.peer_id)
 
             def do_all_bid() -> bool:
                 return sellers <= {bid.peer for bid in buyer.call(BIDS).bids if not bid.obstacle}

@@ -20,6 +20,9 @@ from node.home.names import read_names, set_name
 from node.native.fitness import check_fitness
 from node.problem import Problem
 
+_FORGERS_PRICE = 0.95
+"""Relative to the cheapest honest seller's."""
+
 
 class Obstacle(NamedTuple):
     """Why the nodes sell no commands, with the remedy. It may rule out functions, too."""
@@ -43,7 +46,7 @@ def prepare_selling(folder: Path, plan: Manifest) -> Obstacle | None:
         return Obstacle(f"{problem.detail}; {problem.remedy}", stops_functions=True)
     reason = trio.run(fitness.find_obstacle, homes[0].path / SCRATCH_NAME)
     for home, node in zip(homes, plan.nodes, strict=True):
-        _offer_functions(home, node)
+        _offer_functions(home, node, plan)
         settings = {
             ("sharing", "commands"): "ask" if reason else "on",
             # A devnet may end within a minute, and should show its payments before that.
@@ -59,14 +62,24 @@ def _name_nodes(home: Home, plan: Manifest) -> None:
             set_name(home.path, node.peer_id, node.name)
 
 
-def _offer_functions(home: Home, node: NodePlan) -> None:
+def _offer_functions(home: Home, node: NodePlan, plan: Manifest) -> None:
     """Commands have the price of functions, which must be one for run time."""
     configured = load_config(home.config_path, {}).capability
     offers = [each for each in configured if each.name == NATIVE.name]
     if offers and offers[0].price_per_run_second:
         return
-    # An earlier release has left a flat price. The node's number keeps two prices from being equal.
+    # An earlier release has left a flat price.
     offer = offers[0] if offers else replace(NATIVE, buyers=("all",))
-    price = node.price_base + node.number / 25
+    price = _choose_price(node)
+    if node == plan.find_forger():  # it wins while nobody knows better, and only just
+        price = round(
+            _FORGERS_PRICE * min(_choose_price(x) for x in plan.nodes[1:] if x.role == "agent"), 2
+        )
+        offer = replace(offer, strategy="cost_plus")
     remove_offers(home.config_path, str(NATIVE.target))
     add_offers(home.config_path, [replace(offer, price_per_run_second=price)])
+
+
+def _choose_price(node: NodePlan) -> float:
+    """The node's number keeps two prices from being equal."""
+    return node.price_base + node.number / 25

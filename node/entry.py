@@ -32,6 +32,7 @@ def main() -> "NoReturn":
     is_quick = len(sys.argv) > 1 and sys.argv[1] in _QUICK_VERBS
     if is_quick:
         gc.set_threshold(500_000)
+    if is_quick and "--check" not in sys.argv:  # a check on this machine needs trio
         # An entry of None makes the module's import fail.
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
     gc.disable()

@@ -2,11 +2,12 @@
 
 `devnet/roles.py` gives it a faulty capability. After a strike (the record of a first wrong result),
 an honest node leaves its offer withdrawn. This one offers the capability again at once, so its next
-lie costs its bond.
+lie costs its bond. It also forges the results of commands.
 """
 
 from collections.abc import Callable
 
+from devnet.byzantine.forger import forge_results
 from node.agents.agent import Agent
 from node.agents.trials import Trials
 from node.cli import main
@@ -32,4 +33,5 @@ def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:
 if __name__ == "__main__":
     setattr(Agent, "_submit_offer", offer_again(Agent._submit_offer))  # noqa: B010 - replaced on purpose
     setattr(Trials, "is_withheld", lambda *_: False)  # noqa: B010 - it offers what it knows is wrong
+    forge_results()
     main()

@@ -80,7 +80,8 @@ class Auction:
             raise Problem("unexpected-answer", detail, remedy="upgrade the node, and restart it")
         for note in response.notes:
             self._link.display.print_status_once(note)
-        self._demand = Demand(response.core_s, options.cores or response.busy_cores, is_urgent)
+        cores = options.cores or response.busy_cores
+        self._demand = Demand(response.core_s, cores, is_urgent, options.is_checked)
         return list(response.bids)
 
     def _is_allowed(self, bid: CommandBid) -> bool:
@@ -163,5 +164,5 @@ def _describe(bid: CommandBid) -> str:
     return (
         f"bid of {name}: {3_600 * bid.rate:,.0f} credits a core-hour, starts {start},"
         f" {format_count(bid.idle_cores, 'idle core')}, speed {bid.speed:.1f},"
-        f" {bid.loss:.0%} lost or late"
+        f" {bid.loss:.0%} lost, late or wrong"
     )

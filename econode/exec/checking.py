@@ -127,6 +127,7 @@ class SellerChecker:
             "--tty": (options.has_terminal, abilities.has_streams),
             "--port": (options.ports, abilities.has_streams),
             "--after": (options.after and options.is_detached, abilities.runs_chains),
+            "--check": (options.is_checked, abilities.states_conditions),
             "--urgent": (options.bid > NO_BID, abilities.has_queue),
         }
         for name, (value, is_supported) in typed.items():

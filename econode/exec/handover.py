@@ -40,6 +40,7 @@ class CommandOptions(TypedDict, total=False):
         outputs: Folders in which the command may write, replace and delete any data.
         detach: End once the partner has everything. The command then outlasts this program.
         retry: After the partner's reboot, begin again with the files so far.
+        verify: Have a second partner run it too, and compare, as `--check` does.
         after: The id of a job. The command starts once that has succeeded, from the files it left.
     """
 
@@ -57,6 +58,7 @@ class CommandOptions(TypedDict, total=False):
     outputs: Sequence[str]
     detach: bool
     retry: bool
+    verify: bool
     after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
 
 
@@ -73,6 +75,8 @@ def make_start_request(
         raise ValueError(f"expected a command without a null character, got {args!r:.200}")
     if options.get("detach") and stdin == PIPE:
         raise ValueError("a detached command needs its whole input at once: give a file as `stdin`")
+    if options.get("detach") and options.get("verify"):
+        raise ValueError("`verify` compares the results while this program waits: omit `detach`")
     if unknown := options.keys() - CommandOptions.__annotations__:
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")

@@ -95,6 +95,7 @@ def _read_options(argv: list[str], given: dict[str, Any]) -> Options:
         gpus=given.get("gpus"),
         time_limit_s=given.get("time_limit", 0),
         may_retry=given.get("retry", False),
+        is_checked=given.get("verify", False),
         after=given.get("after"),
         tools=given.get("tools", ()),
     )

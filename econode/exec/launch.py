@@ -44,6 +44,7 @@ class Launch:
         self.probes = job.probes
         self.report = job.report
         self.note_award = job.note_award
+        self.add_note = job.add_note
         self.fail_job_on_error = job.fail_on_error
         self.job = shorten(self.link.job)
         self.chain: Chain | None = None

@@ -82,6 +82,10 @@ class OpenJob:
         )
         return self.link.call(job_routes.REPORT, report)
 
+    def add_note(self, line: str) -> None:
+        """Have `econode job show` list a line, from the next report on."""
+        self._notes = (*self._notes[: NOTES_MAX - 1], make_printable(line)[:REASON_CHARS_MAX])
+
     def note_award(self, winner: CommandBid) -> None:
         """Have `econode job show` list the bids."""
         lines = self.auction.describe_bids(winner)[:NOTES_MAX]

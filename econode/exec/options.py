@@ -44,6 +44,7 @@ class Options:
     has_terminal: bool = False
     ports: Sequence[PortPair] = ()
     may_retry: bool = False
+    is_checked: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""
     typed_argv: Sequence[str] = ()

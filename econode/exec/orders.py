@@ -67,6 +67,7 @@ class OrderMaker:
             bid=self._options.bid,
             time_limit_s=self._options.time_limit_s,
             may_retry=self._options.may_retry,
+            is_checked=self._options.is_checked,
             **fields,
         )
 

@@ -90,12 +90,7 @@ class ProjectPacker:
         recipients = _name_recipients(bids)
         if len(bids) == 1 and not runs_here:
             self._only_seller = bids[0].peer
-        packages = {
-            Extra(ExtraKind.PACKAGE, name.encode())
-            for bid in bids
-            if self._checker.get_abilities(bid.peer).mounts_includes
-            for name in self._checker.capture_widest(bid).carried
-        }
+        packages = self._list_packages(bids)
         self._consent.proposed |= packages
         if self._options.is_confirmed and packages:
             self._agree_to_packages(recipients, packages)
@@ -122,6 +117,20 @@ class ProjectPacker:
                     f"{name} has an older release: it keeps no ~/.cache,"
                     " and drops what the command writes outside the project"
                 )
+
+    def _list_packages(self, bids: Sequence[CommandBid]) -> set[Extra]:
+        return {
+            Extra(ExtraKind.PACKAGE, name.encode())
+            for bid in bids
+            if self._checker.get_abilities(bid.peer).mounts_includes
+            for name in self._checker.capture_widest(bid).carried
+        }
+
+    def confirm_late(self, bid: CommandBid) -> bool:
+        """Apply `--yes` to a checked seller after `prepare`. Returns whether it then `may_join`."""
+        if packages := self._list_packages([bid]) & self.shipment.scope.extras:
+            self._agree_to_packages([bid.peer], packages)
+        return self.may_join(bid.peer, is_confirmed=True)
 
     def _abandon_lost_jobs(self, history: History) -> None:
         """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""

@@ -1,7 +1,7 @@
 """One command at a seller, as `econode exec` sees it."""
 
 import secrets
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
@@ -32,7 +32,7 @@ from econode.problem import Problem
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
 _SHARED_HOLD_MS = 1_000
-"""The run time that an array reserves of a budget at first. The job's other arrays need some."""
+"""The run time that an array or a checked run reserves of a budget at first. Others need some."""
 CONNECT_TIMEOUT_SECONDS = 30.0
 BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
@@ -50,12 +50,12 @@ def encode_purchase(
     order: Order, cores: int, memory_bytes: int, budget: int | None
 ) -> tuple[bytes, int]:
     """The input of the call that buys a command, and the most milliseconds to pay for."""
-    has_whole_budget = budget is not None and not order.is_one_of_many
+    has_whole_budget = budget is not None and order.is_whole_job
     limit_ms = MS_MAX
     if order.time_limit_s and not order.is_array:
         limit_ms = min(MS_MAX, 1_000 * (order.time_limit_s + 2 * messages.TERM_SECONDS))
     hold_ms = min(limit_ms, MS_MAX if has_whole_budget else _FIRST_HOLD_MS)
-    if order.is_array and budget is not None:
+    if (order.is_array or order.is_checked) and budget is not None:
         hold_ms = _SHARED_HOLD_MS
     data = encode_input(Head(hold_ms, 0, 1, cores, memory_bytes), [messages.encode(order)])
     return data, limit_ms
@@ -93,6 +93,10 @@ class RemoteCommand:
         return Problem(
             error.type, detail.replace(self.seller.peer, self.seller.name), remedy=error.remedy
         )
+
+    def has_ended(self) -> bool:
+        """Whether the purchase is over."""
+        return self._purchase is not None and self._purchase.done()
 
     def await_bill(self) -> None:
         """Wait a while for the end of the purchase, after which the job's cost is final."""
@@ -154,21 +158,24 @@ class RemoteCommand:
 
     def fetch(self, outcome: Outcome | None, delivery: Delivery, display: Display | None) -> Report:
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
-        seller = self.seller
-        recipe = outcome.changes if outcome else None
-        if recipe is None:
-            recipe = seller.ask(Collect(self.run), Collected).changes
-        changes = self.changes = transfer.download_manifest(seller, recipe, self._enclosed)
+        changes = self.changes = self.list_changes(outcome)
         if outcome is not None:  # first, since repeating a delivery would append its lines again
             self._fetch_leftovers(outcome.leftovers, delivery, display)
-        delivery.deliver(
-            changes, partial(transfer.download, seller, display, enclosed=self._enclosed)
-        )
+        delivery.deliver(changes, partial(self.download, display))
         if outcome is not None:
             delivery.close()
             self.release()
         self._enclosed = {}
         return delivery.report
+
+    def list_changes(self, outcome: Outcome | None) -> list[Entry]:
+        recipe = outcome.changes if outcome else None
+        if recipe is None:
+            recipe = self.seller.ask(Collect(self.run), Collected).changes
+        return transfer.download_manifest(self.seller, recipe, self._enclosed)
+
+    def download(self, display: Display | None, keys: list[bytes]) -> Iterator[bytes]:
+        return transfer.download(self.seller, display, keys, self._enclosed)
 
     def _fetch_leftovers(
         self, leftovers: Leftovers, delivery: Delivery, display: Display | None

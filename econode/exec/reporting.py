@@ -86,7 +86,10 @@ class Reporter:
         summary.folder = self._project.folder
         summary.arrived = list_applied(Kind.FILE, Kind.LINK)
         summary.deleted = list_applied(Kind.DELETED)
-        reasons = {held.entry.path: held.reason.value for held in report.held}
+        reasons = {
+            held.entry.path: "unconfirmed" if held.is_unconfirmed else held.reason.value
+            for held in report.held
+        }
         summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
         failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
         summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
@@ -98,8 +101,25 @@ class Reporter:
 
     def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
         self._print_notes(report, can_undo=bool(report.replaced))
-        if not report.held:
-            return
+        unconfirmed = [held for held in report.held if held.is_unconfirmed]
+        if unconfirmed:
+            self._display.print_status(self._describe_versions(unconfirmed))
+        report.held = [held for held in report.held if not held.is_unconfirmed]
+        if report.held:
+            self._print_held(report, may_ask, repeats)
+        report.held += unconfirmed
+
+    def _describe_versions(self, records: list[Held]) -> str:
+        folders = sorted({f"{RESULTS_FOLDER}/{held.run}".encode() for held in records})
+        names = self._name(
+            {x.entry.path for x in records if _needs_own_mention(x)}, list_paths(records)
+        )
+        return (
+            f"held, since no check has confirmed them: {names}. To take a version:"
+            f" econode job fetch {self._job} --accept {self._names.quote(folders[0])}"
+        )
+
+    def _print_held(self, report: Report, may_ask: bool, repeats: bool) -> None:
         if not repeats and all(held.is_named for held in report.held):
             self._display.print_status(self._describe_outdated(report.held))
             return
@@ -120,7 +140,7 @@ class Reporter:
             self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
             self._print_notes(accepted, can_undo=False)
             report.applied += accepted.applied
-            report.held = accepted.held
+            report.held = [held for held in accepted.held if not held.is_unconfirmed]
             report.refused |= accepted.refused
         if report.held:
             self._display.print_status(self._describe_outdated(report.held))

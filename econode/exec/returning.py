@@ -38,6 +38,7 @@ from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.streams import Open
 from econode.machine.cache_folder import find_cache
 from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER
 from econode.schemas.jobs import JobShown
 
 if TYPE_CHECKING:
@@ -62,11 +63,11 @@ def _find_command(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, once its seller has responded."""
     if job.command is None:
         detail = f"job {shorten(job.id)} has no log or files at a partner; "
-        detail += "only a single or a detached `exec` has"
+        detail += "a checked `exec` and an attended `--each` keep none"
         remedy = "see `econode job list`"
         if job.kind == "exec":
-            remedy = f"its output went to its terminal; `econode job show {shorten(job.id)}` lists"
-            remedy += " the inputs, and --detach keeps their logs"
+            remedy = f"its output went to its terminal; `econode job show {shorten(job.id)}` tells"
+            remedy += " how it went, and --detach keeps logs"
         raise Problem("not-found", detail, remedy=remedy)
     link.job = job.id
     while True:
@@ -294,7 +295,11 @@ def _fetch_one(
         elif downloads:
             report, state = _download_changes(link, job, project)
         if paths:
-            chosen = _find_held_paths(project, acceptance, paths, report)
+            versions = _find_versions(project, acceptance, paths)
+            for run in versions.values():
+                report.add(acceptance.accept_version(run))
+            others = [text for text in paths if text not in versions]
+            chosen = _find_held_paths(project, acceptance, others, report)
             report.add(acceptance.accept_paths(chosen))
         elif accepts:
             report.add(acceptance.accept_all())
@@ -346,6 +351,17 @@ def _find_viewpoint(project: Project) -> bytes:
     """The folder to which typed and printed paths are relative."""
     root = os.fsencode(project.folder)
     return os.getcwdb() if is_within(os.getcwdb(), root) else root
+
+
+def _find_versions(
+    project: Project, acceptance: Acceptance, texts: Sequence[str]
+) -> dict[str, str]:
+    """The typed paths that name the folder of an unconfirmed run, each with that run."""
+    runs = {held.run for held in acceptance.list_held() if held.is_unconfirmed}
+    by_folder = {os.path.join(project.folder, RESULTS_FOLDER, run): run for run in runs}
+    viewpoint = os.fsdecode(_find_viewpoint(project))
+    folders = {text: os.path.normpath(os.path.join(viewpoint, text)) for text in texts}
+    return {text: by_folder[folder] for text, folder in folders.items() if folder in by_folder}
 
 
 def _find_held_paths(

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from econode.schemas.commands import CommandBids, JobCover
+from econode.schemas.commands import CheckStanding, CommandBids, JobCover
 from econode.schemas.jobs import JobPage, JobShown
 from econode.schemas.peers import Names, Trusted
 from econode.schemas.starts import StartShown
@@ -30,6 +30,7 @@ BEGIN_SWEEP = Endpoint("PUT", "/v1/jobs/{prefix}/sweep", SweepShown)
 SWEEP_RECEIPT = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/receipt", SweepShown)
 SWEEP_TURN = Endpoint("PUT", "/v1/jobs/{prefix}/sweep/turn", SweepDuties)
 PLAN_START = Endpoint("PUT", "/v1/jobs/{prefix}/start", StartShown)
+CHECKS = Endpoint("PUT", "/v1/jobs/{prefix}/checks", CheckStanding)
 BIDS = Endpoint("GET", "/v1/commands/bids", CommandBids)
 NAMES = Endpoint("GET", "/v1/names", Names)
 TRUSTED = Endpoint("GET", "/v1/trusted", Trusted)

@@ -71,7 +71,7 @@ def run_single(launch: Launch) -> int:
 
 
 def _award(launch: Launch) -> tuple[RemoteCommand, Order]:
-    bid = _choose_bid(launch, launch.auction.list_bids())
+    bid = choose_bid(launch, launch.auction.list_bids())
     while True:
         command, order = _place(launch, bid)
         better = None if launch.options.is_detached else _wait_or_withdraw(launch, bid, command)
@@ -126,7 +126,7 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
             allowed = [
                 x for x in rivals if launch.packer.may_join(x.peer, launch.options.is_confirmed)
             ]
-            better = _choose_bid(launch, allowed)
+            better = choose_bid(launch, allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
         # The command may have got its turn since the poll. The seller then withdraws nothing.
@@ -145,7 +145,7 @@ def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
     return f"on {size}, for {price if rate else 'free'}"
 
 
-def _choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
+def choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
     """The first of these sellers that can run the command."""
     problems = []
     for bid in bids:

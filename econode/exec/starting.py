@@ -13,6 +13,7 @@ from econode.folders.consent import Consent
 
 if TYPE_CHECKING:
     from econode.exec.launch import Launch
+    from econode.exec.verifying.recruiting import MakeOwnWitness
 
 
 def complete_options(options: Options, consent: Consent, display: Display) -> Options:
@@ -38,9 +39,19 @@ def _apply_settings(options: Options, consent: Consent) -> Options:
     return replace(options, cores=cores, memory_bytes=options.memory_bytes or memory_bytes)
 
 
-def run_command(options: Options, link: Link, consent: Consent) -> int:
-    """Returns the exit code. Raises Problem or OSError."""
+def run_command(
+    options: Options, link: Link, consent: Consent, own_witness: "MakeOwnWitness | None" = None
+) -> int:
+    """Returns the exit code. Raises Problem or OSError.
+
+    Only the node's package can give an `own_witness`, with which this machine checks a command.
+    """
     job = OpenJob(options, link, consent, 1)
+    if options.is_checked:
+        with open_launch(job) as launch:
+            from econode.exec.verifying.single import run_checked
+
+            return run_checked(launch, own_witness)
     with job.fail_on_error():
         job.probe_early()
         from econode.exec.single import run_single

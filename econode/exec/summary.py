@@ -1,6 +1,7 @@
 """The result of a command for programs. `--json` prints it, and `econode.commands` returns it."""
 
 from dataclasses import dataclass, field
+from typing import Any
 
 
 @dataclass
@@ -23,6 +24,9 @@ class Summary:
         stayed_home: The paths that were not sent, each with its reason, such as `"secret"`.
         failed_inputs: With `--each`, the inputs that have failed, each with the reason. If there
             are any, `exit_code` is 1 at the end.
+        check: With `--check`, its outcome; else None. Its `verdict` is `"agree"`,
+            `"agree-in-part"`, `"outvoted"`, `"differ"` or `"unchecked"`. The other keys are
+            `detail`, `varying`, `outvoted`, `blamed`, `versions` and `checks`.
         notes: The lines that `econode exec` would print beside the command's output.
         error: Why Econode has failed or has stopped the command, with the keys `type`, `detail`,
             `where` and `remedy`; else None.
@@ -42,3 +46,4 @@ class Summary:
     failed_inputs: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
     error: dict[str, str] | None = None
+    check: dict[str, Any] | None = None

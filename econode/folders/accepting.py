@@ -11,6 +11,7 @@ from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import Project
 from econode.folders.scope import is_within
 from econode.formats.commands.manifest import Entry, Kind
+from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold
 
 
@@ -20,6 +21,7 @@ class _Choice:
 
     is_wanted: Callable[[Held], bool]
     may_overwrite: Callable[[Held], bool]
+    names_run: bool = False
 
 
 class Acceptance:
@@ -58,6 +60,10 @@ class Acceptance:
             return held.entry.path in paths or (is_whole_named and not held.is_own_source)
 
         return self._accept(_Choice(lambda held: is_within(held.entry.path, *paths), is_named))
+
+    def accept_version(self, run: str) -> Report:
+        """Apply the changes of a run that a check has not confirmed."""
+        return self._accept(_Choice(lambda held: held.run == run, lambda _: False, names_run=True))
 
     def accept_all(self) -> Report:
         """Apply all changes. The user's work is overwritten only as an earlier message has said."""
@@ -154,12 +160,16 @@ class Acceptance:
                 if held.store and self._tree.read_fingerprint(path) != fingerprint(held.entry):
                     return "one of its held files is gone; `econode job fetch` brings it again"
                 continue
+            if held.is_unconfirmed and not choice.names_run:
+                return f"no check has confirmed it; give --accept {RESULTS_FOLDER}/{held.run}"
             if held.reason is Hold.WITHHELD and self._is_unsent_link(path):
                 return "it is a link here, whose target was not sent; copy the held files yourself"
             if self._tree.is_obstructed(held.entry, paths):
                 return "a link, a file or a folder is in its way here"
             overwrites = held.reason.needs_name or self._has_changed(held)
             if (overwrites or (held.store and has_surplus)) and not choice.may_overwrite(held):
+                if held.is_unconfirmed:
+                    return "it would overwrite your work; copy the held file yourself"
                 return "it would overwrite your work; give --accept its exact name"
         rests = {x.store: x.store_rest for x in unit if x.store and not _is_whole_database(x)}
         if any(self._tree.digest_rest(store, paths) != rest for store, rest in rests.items()):
@@ -177,5 +187,5 @@ def _is_whole_database(held: Held) -> bool:
 
 def list_approvable(records: Collection[Held]) -> list[Held]:
     """The held changes that one yes can cover."""
-    units = group_by_unit(records)
+    units = group_by_unit(held for held in records if not held.is_unconfirmed)
     return [held for unit in units if not any(x.reason.needs_name for x in unit) for held in unit]

@@ -210,11 +210,12 @@ class Delivery:
             if path in judge.respelled and not self._tree.has_spelling(path):
                 change.local = Entry(path, Kind.DELETED)
             if path in staged:
-                self._handle_appends(change, judge, placed)
+                if not self._run.is_unconfirmed:
+                    self._handle_appends(change, judge, placed)
                 self._note_permissions(entry)
             if change.hold or self._differs(change) or self._is_right_guess(change, judge):
                 incoming[path] = change
-            elif path in staged:
+            elif path in staged and not self._run.is_unconfirmed:
                 self._copy_time(change, judge)
         at_paths = (held for path in changes for held in self._results.list_at(path))
         older = list(filter(self._results.is_own, at_paths))
@@ -223,7 +224,11 @@ class Delivery:
             if rival and fingerprint(rival.entry) != fingerprint(held.entry):
                 rival.hold = Hold.CHANGED
         judge.decide(incoming)
-        self._retire(older, incoming)
+        if self._run.is_unconfirmed:
+            for change in incoming.values():
+                change.hold = change.hold or Hold.UNKNOWN
+        else:
+            self._retire(older, incoming)
         self._hold([change for change in incoming.values() if change.hold], carried, placed)
         bare = _list_bare_folders(incoming)
         self._place([x for path, x in incoming.items() if not (x.hold or path in bare)])
@@ -368,7 +373,10 @@ class Delivery:
                 held.store = change.store
                 held.store_rest = change.store_rest
                 is_conflict = (change.set_root or path) in conflicts
-                held.counts = not (is_conflict or self._baseline.is_delivered)
+                held.is_unconfirmed = self._run.is_unconfirmed
+                held.counts = not (
+                    is_conflict or self._baseline.is_delivered or held.is_unconfirmed
+                )
                 self.report.held.append(held)
         finally:
             self._results.save(self.report.held)

@@ -59,6 +59,8 @@ class Held(msgspec.Struct, kw_only=True):
     counts: bool = False
     is_named: bool = False
     """Whether the user has been shown the change."""
+    is_unconfirmed: bool = False
+    """Whether a check has failed to confirm its run. The user must name that run to accept it."""
 
     @property
     def key(self) -> bytes:

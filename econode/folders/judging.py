@@ -75,6 +75,8 @@ class Run:
     is_trusted: bool
     baseline: Baseline
     part: str = ""
+    is_unconfirmed: bool = False
+    """Whether a check has failed to confirm the run, so that all its changes are held."""
 
     @property
     def name(self) -> str:

@@ -1,9 +1,17 @@
 """Requests and responses about commands."""
 
+from typing import Annotated
+
+import msgspec
+
 from econode.schemas.base import Answer
 from econode.schemas.jobs import RunStateName
 
 ON_CHARS_MAX = 320
+_WITNESSES_MAX = 3
+_PeerId = Annotated[str, msgspec.Meta(max_length=64)]
+_PeerIds = Annotated[tuple[_PeerId, ...], msgspec.Meta(max_length=_WITNESSES_MAX)]
+_Passes = Annotated[int, msgspec.Meta(ge=1, le=100)]
 
 
 class CommandBid(Answer, frozen=True):
@@ -44,6 +52,38 @@ class CommandBids(Answer, frozen=True):
     busy_cores: float = 1.0
     on: str | None = None
     notes: tuple[str, ...] = ()
+
+
+class CheckReport(Answer, frozen=True, forbid_unknown_fields=True):
+    """The end of a job's check with this `number`. One without sellers only asks for their records.
+
+    `passed` counts for each seller whose result was confirmed. The result of one that is `doubted`
+    has differed, and one that is `blamed` was outvoted under equal conditions. With any token but
+    the owner's, `passed` is ignored, and `blamed` counts as `doubted`.
+    """
+
+    number: Annotated[int, msgspec.Meta(ge=0, le=1 << 50)]
+    passed: Annotated[dict[_PeerId, _Passes], msgspec.Meta(max_length=_WITNESSES_MAX)] = (
+        msgspec.field(default_factory=dict)
+    )
+    doubted: _PeerIds = ()
+    blamed: _PeerIds = ()
+
+
+class SellerStanding(Answer, frozen=True):
+    """A seller's record of checks. `owner` is the guest from whose invitations the seller stems, or
+    this node for one of its own machines. Sellers with one `owner` do not confirm each other."""
+
+    peer: str
+    owner: str
+    passed: int
+    suspect: bool
+
+
+class CheckStanding(Answer, frozen=True):
+    """The records of the sellers that could check a command."""
+
+    sellers: tuple[SellerStanding, ...]
 
 
 class CommandLog(Answer, frozen=True):

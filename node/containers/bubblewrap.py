@@ -17,7 +17,7 @@ import trio
 
 from econode.formats.commands.container_paths import is_system_path
 from econode.selling.calling import RunFailed
-from node.containers import launcher
+from node.containers import launcher, program_watch
 from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.disk import compute_allocation_limit
 from node.containers.layout import USER_ID, Layout
@@ -25,6 +25,7 @@ from node.containers.script import USER
 from node.containers.spec import START_SCRIPT, Spec, get_container_uid_gid
 from node.containers.system_calls import build_filter
 from node.native.confinement import call_libc
+from node.native.tether import Tether
 
 _OPTIONS = (
     *("--unshare-all", "--unshare-user", "--die-with-parent", "--new-session"),
@@ -90,7 +91,14 @@ class Bubblewrap:
                 ours, theirs = socket.socketpair()
                 self.shell_control = cleanup.enter_context(ours)
                 descriptors.append(inherited.enter_context(theirs).fileno())
+            self.programs: program_watch.ProgramWatch | None = None
+            tether = None
+            if spec.watched_environment is not None:
+                self.programs = program_watch.ProgramWatch(spec.watched_environment)
+                tether = inherited.enter_context(Tether(programs=False))
+            channels = tether.descriptors if tether else ()
             plan = {
+                "watch": channels and (*channels, *program_watch.build_filter()),
                 "command": [command, "--args", "8", "/bin/sh", START_SCRIPT],
                 "descriptors": descriptors,
                 "owner": get_container_uid_gid(),
@@ -107,10 +115,12 @@ class Bubblewrap:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=[plan_fd, *descriptors],
+                pass_fds=[plan_fd, *descriptors, *channels],
                 cwd="/",
                 start_new_session=True,
             )
+            if tether:
+                tether.attach(self.process.pid, self.programs)
         cleanup.enter_context(self.process)
 
     async def wait_ready(self) -> int:
@@ -118,7 +128,10 @@ class Bubblewrap:
         assert self.process.stdout is not None
         assert self.process.stderr is not None
         if await _read(self.process.stdout.fileno()):
-            return int(json.loads(os.pread(self._info_fd, _READ_BYTES, 0))["child-pid"])
+            init_pid = int(json.loads(os.pread(self._info_fd, _READ_BYTES, 0))["child-pid"])
+            if self.programs:
+                self.programs.own_pids = self.process.pid, init_pid
+            return init_pid
         message = await _read(self.process.stderr.fileno())
         cause = " ".join(message.decode(errors="replace").split())
         raise RunFailed("crashed", f"the container did not start: {cause}")

@@ -70,6 +70,7 @@ class Container:
         self._disk = disk
         self.pid = bubblewrap.process.pid
         """The process from which all the container's processes descend."""
+        self.programs = bubblewrap.programs
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
         self.ports = Ports(processes, PROXY_PORT if spec.has_network else None)
         self.shells: Shells | None = None

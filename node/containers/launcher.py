@@ -25,6 +25,10 @@ _MS_REC = 0x4000
 _MS_SLAVE = 0x80000
 _MS_RELATIME = 0x200000
 _MS_STRICTATIME = 0x1000000
+_SET_NO_NEW_PRIVS = 38
+_SET_FILTER = 1
+_NEW_LISTENER = 8
+_INSTRUCTION_BYTES = 8
 
 
 def _call_libc(action: str, name: str, *arguments: bytes | int) -> None:
@@ -93,6 +97,27 @@ def _stage(sources: list[str]) -> None:
         os.close(descriptor)
 
 
+def _hand_over_listener(channel: int, seccomp_call: int, bpf: bytes) -> None:
+    """Install the filter of `program_watch`, and send the node its listener.
+
+    That fails if an engine holds the one listener that a process can have. The node then learns
+    of no program, and reports them as unknown.
+    """
+    import ctypes
+    import socket
+    import struct
+
+    instructions = ctypes.create_string_buffer(bpf)
+    program = struct.pack("HP", len(bpf) // _INSTRUCTION_BYTES, ctypes.addressof(instructions))
+    _call_libc("give up new privileges", "prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+    numbers = map(ctypes.c_long, (seccomp_call, _SET_FILTER, _NEW_LISTENER))
+    listener = ctypes.CDLL(None).syscall(*numbers, program)
+    with socket.socket(fileno=channel) as node:
+        if listener >= 0:
+            socket.send_fds(node, [b"\0"], [listener])
+            os.close(listener)
+
+
 def _renumber(descriptors: list[int]) -> None:
     """Pass on only `descriptors`, with the numbers from 3. A shell can name none above 9."""
     # Copy them to high numbers first, so that `dup2` overwrites none that is still needed.
@@ -123,6 +148,8 @@ def _launch() -> None:
     with open("/proc/self/oom_score_adj", "wb") as score:
         score.write(b"1000")
     os.umask(0o022)
+    if plan["watch"]:
+        _hand_over_listener(*plan["watch"])
     # bubblewrap stays as process 1, so a command could change a file of this user by /proc/1/exe.
     program = plan["command"][0]
     is_exposed = not plan["owner"] and os.stat(program).st_uid == os.geteuid()

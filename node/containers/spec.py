@@ -77,6 +77,8 @@ class Spec:
     has_terminal: bool = False
     """Whether the command's input is a terminal that it controls."""
     takes_shells: bool = False
+    watched_environment: Sequence[Mount] | None = None
+    """If set, the container notes the programs that it uses of the system, and of these mounts."""
     is_pinned: bool = True
     """Whether the container is bound to `cores` CPUs. One that is often idle should not be."""
     subject: str = "the command"

@@ -1,8 +1,10 @@
-"""Names this machine's processor for conda's solver, which picks faster builds for newer ones."""
+"""Describes this machine's processor: for conda's solver, and for the checks of commands."""
 
+import hashlib
+import re
 from functools import cache
 
-from econode.machine.numeric_profile import read_processor_flags
+from econode.machine.numeric_profile import CPU_INFO, read_processor_flags
 from econode.machine.platforms import MACHINE
 
 _LEVELS = {
@@ -22,3 +24,12 @@ def name_microarchitecture() -> str:
             break
         name = level
     return name
+
+
+@cache
+def digest_features() -> bytes:
+    """Equal for two machines whose processors have the same instructions."""
+    lists = re.findall(r"^(?:flags|Features)\s*:(.*)", CPU_INFO.read_text(), re.MULTILINE)
+    return hashlib.sha256(
+        " ".join([MACHINE, *sorted({*" ".join(lists).split()})]).encode()
+    ).digest()

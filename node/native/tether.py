@@ -16,9 +16,8 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import Self
+from typing import Protocol, Self
 
-from node.native.access_watch import AccessWatch
 from node.native.group import open_signaller
 from node.native.system_calls import KILL, WATCHED, find_number, index_by_number
 
@@ -33,6 +32,17 @@ _CONTINUE = 1
 _SIGNAL_PAUSE_S = 0.001
 _BURST_REQUESTS, _BURST_PAUSE_S = 256, 0.005
 """The node pauses after so many requests, so that a flood slows the function and not the node."""
+
+
+class Watch(Protocol):
+    """Sees the system calls of `WATCHED` before they run, as `AccessWatch` does."""
+
+    def inspect(
+        self, thread: int, call: str, arguments: Sequence[int], is_waiting: Callable[[], bool]
+    ) -> bool:
+        """Returns whether the call is to be refused."""
+
+    def close(self) -> None: ...
 
 
 class Tether:
@@ -52,7 +62,7 @@ class Tether:
         """Pass descriptors to a process that cannot inherit them."""
         socket.send_fds(self._node_end, [b"\0"], descriptors)
 
-    def attach(self, leader: int, watch: AccessWatch | None = None) -> None:
+    def attach(self, leader: int, watch: Watch | None = None) -> None:
         """Start answering the listener of the process group of `leader`, the sandbox's first
         process. Call this after that process has been started. `watch` is closed at its end.
         """
@@ -73,7 +83,7 @@ class Tether:
         self.close()
 
 
-def _serve(channel: socket.socket, group: int, watch: AccessWatch | None) -> None:
+def _serve(channel: socket.socket, group: int, watch: Watch | None) -> None:
     try:
         listeners: list[int] = []
         with channel, suppress(ConnectionError):  # the process did not start
@@ -87,7 +97,7 @@ def _serve(channel: socket.socket, group: int, watch: AccessWatch | None) -> Non
             watch.close()
 
 
-def _answer_requests(listener: int, group: int, watch: AccessWatch | None) -> None:
+def _answer_requests(listener: int, group: int, watch: Watch | None) -> None:
     """Answer a process group's requests, until its last process has exited."""
     watched = index_by_number(WATCHED, os.uname().machine)
     poller = select.poll()

@@ -23,7 +23,7 @@ pytestmark = [pytest.mark.networks, pytest.mark.timeout(900)]
 
 WORK = Path(os.environ["IMAGE_TEST_WORK"])
 HOST = "192.0.2.7"
-START_S_MAX = 120
+START_S_MAX = 90
 NODES = ("node1", "node2", "node3", "node4")
 SHOWN = [
     line
@@ -31,6 +31,10 @@ SHOWN = [
     for line in list_shown(ROOT / "docs" / page)
 ]
 INDEX = f"-e PIP_NO_INDEX=true -e PIP_FIND_LINKS=/wheels -e UV_OFFLINE=1 -v {WORK}/wheels:/wheels"
+COUNT_BIDS = """python -c "import econode
+bids = econode.connect().ask('GET', '/v1/commands/bids')['bids']
+print('bids:', sum(not bid['obstacle'] for bid in bids))"
+""".strip()
 FUNCTION = """
 import econode
 with econode.Executor(local=0) as pool:
@@ -132,11 +136,11 @@ class Partner:
     def type(self, line, code=0):
         return shell(line, code, self.project, **self.variables)
 
-    def wait_offer(self, pattern):
-        wait_printed("econode status --json", pattern, **self.variables)
+    def wait_bid(self):
+        wait_printed(COUNT_BIDS, "bids: 1", **self.variables)
 
     def run_example(self):
-        self.wait_offer(r'"runs_commands": true')
+        self.wait_bid()
         shutil.rmtree(self.project / "results", ignore_errors=True)
         printed = self.type("PATH=/usr/bin:$PATH econode exec -y -- python3 train.py")
         assert "the loss fell" in printed
@@ -176,7 +180,7 @@ def test_the_walls_hold_inside_that_peer(partner):
     mounts = f"-v {sysconfig.get_path('purelib')}:/tools:ro -v {ROOT}/tests:/app/tests:ro"
     line = find_shown("docker run").replace("econode1-...", partner.found())
     shell(add_options(line, mounts))
-    partner.wait_offer(r'"runs_commands": true')
+    partner.wait_bid()
     start = "import site; site.addsitedir('/tools'); import pytest, sys; sys.exit(pytest.main())"
     files = " ".join(
         f"tests/containers/test_{name}.py"
@@ -276,8 +280,7 @@ class Compose:
         return shell(line.replace(" --build", " --no-build --pull never"), code, **self.options)
 
     def wait_sellers(self):
-        pattern = r'(?s)("runs_commands": true.*){4}'
-        wait_printed("docker compose exec node1 econode status --json", pattern, **self.options)
+        wait_printed(f"docker compose exec node1 {COUNT_BIDS}", "bids: 3", **self.options)
 
     def run_example(self):
         self.type("docker compose exec node1 rm -rf /tmp/example")

@@ -1,12 +1,18 @@
 """Seeds and readers for the decoders of `econode exec`."""
 
 import io
+import pickle
+import struct
+import tempfile
+import zipfile
 from contextlib import suppress
+from pathlib import Path
 
 import msgspec
 import zstandard
 
 from devnet.vectors.commands import CASES
+from econode.exec.verifying.files import FileDiffer
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
@@ -61,3 +67,30 @@ def read_archive(data):
             block[148:156] = b" " * 8
             block[148:155] = b"%06o\0" % sum(block)
     return UploadedFolder(io.BytesIO(b"".join(blocks)), {}).entries
+
+
+def make_results():
+    floats = struct.pack("<4f", 1, 2, 3, 4)
+    array = b"{'descr': '<f4', 'fortran_order': False, 'shape': (2, 2), } \n"
+    tensors = b'{"w":{"dtype":"F32","shape":[4],"data_offsets":[0,16]}}'
+    with zipfile.ZipFile(archive := io.BytesIO(), "w") as checkpoint:
+        listing = b"\x80\x02ctorch\nFloatStorage\nq\x01X\x01\0\0\x000."
+        checkpoint.writestr(zipfile.ZipInfo("m/data.pkl"), listing)
+        checkpoint.writestr(zipfile.ZipInfo("m/data/0"), floats)
+    return [
+        b"n,seconds\n1,0.5e-3\ndone at 2027-01-04 12:00:01 in 2 s",
+        b"\x93NUMPY\x01\x00" + struct.pack("<H", len(array)) + array + floats,
+        struct.pack("<Q", len(tensors)) + tensors + floats,
+        pickle.dumps({"time": 1.5, "data": b"abc", "rows": [1, 2.0]}, 4),
+        archive.getvalue(),
+    ]
+
+
+def compare_result(data):
+    """Compare a file of a checked command with near copies of it. No content may raise."""
+    with tempfile.TemporaryDirectory() as folder:
+        first, second = Path(folder, "first"), Path(folder, "second")
+        first.write_bytes(data)
+        for position in {len(data) // 2, len(data) - 3} & set(range(len(data))):
+            second.write_bytes(data[:position] + bytes([data[position] ^ 1]) + data[position + 1 :])
+            FileDiffer("file").compare(("file",), first, second)

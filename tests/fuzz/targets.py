@@ -413,6 +413,7 @@ TARGETS: dict[str, Target] = {
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
     "uploaded_archive": Target(programs.read_archive, (Problem,), programs.make_archives),
+    "checked_result": Target(programs.compare_result, (), programs.make_results),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
     "copy_token": Target(answer_copy_token, (), make_copy_tokens),
     "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),

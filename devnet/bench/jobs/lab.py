@@ -54,6 +54,8 @@ class Lab:
         self.nodes: dict[str, NodeProcess] = {}
         self.sellers: dict[str, NodeProcess] = {}
         self.peer_ids: dict[str, str] = {}
+        self.programs: dict[str, str] = {}
+        """For dishonest owners: the module that runs in place of `node.cli`."""
 
     def found(self, configure: "Callable[[Lab], None] | None" = None) -> None:
         """Make the homes and the genesis, `configure` the homes, and start the nodes. Raises
@@ -212,7 +214,8 @@ class Lab:
         stop_all(list(self.nodes.values()))
 
     def _make_command(self, name: str, *words: str) -> list[str]:
-        return [*make_command("node.cli"), *words, "--home", str(self.folder / name)]
+        program = self.programs.get(name, "node.cli")
+        return [*make_command(program), *words, "--home", str(self.folder / name)]
 
     def _start(self, name: str, log: str, *words: str) -> NodeProcess:
         command = self._make_command(name, *words)

@@ -1,7 +1,8 @@
 """The benchmark scenario `paper`: Ann's chain of three jobs outlasts two of its three sellers.
 
 She detaches `prepare`, a sweep over a table after it, and `report` after that. One seller's disk
-fills, another loses power, and two settings are wrong. Her folder must end as it would at home.
+fills, another loses power, and two settings are wrong. At last she repeats the report with
+`--check`, and outvotes a seller that alters a number. Her folder must end as it would at home.
 """
 
 import json
@@ -15,12 +16,17 @@ from contextlib import closing
 from pathlib import Path
 from typing import Any
 
+import msgspec
+
 from devnet.bench.jobs.batch import Progress
 from devnet.bench.jobs.functions import require
 from devnet.bench.jobs.gates import Gates
 from devnet.bench.jobs.night import ANN, Night
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback
+from econode.exec.auction import make_offer
+from econode.exec.award import Demand, compute_score
+from econode.schemas.commands import CommandBid, CommandBids
 from node.problem import Problem
 from protocols.runs.placing import UNREACHABLE, UNREACHABLE_SECONDS_MAX
 
@@ -58,6 +64,7 @@ def run_paper(full: bool, directory: Path | None, progress: Progress) -> Iterato
             "two sellers fail": paper.lose_sellers,
             "the sellers return": paper.bring_sellers_back,
             "Ann corrects the table": paper.resume,
+            "a seller alters a number": paper.check,
         }
         began_s = time.monotonic()
         for title, step in steps.items():
@@ -145,6 +152,38 @@ class _Paper:
         if again != sorted(["report", *(f"setting-{number}" for number in _WRONG)]):
             self._faults.append(f"after the correction, these have started: {again}")
         night.type(ANN, "job", "fetch", self._jobs["report"])
+
+    def check(self) -> None:
+        """The liar is whichever of two sellers would win an auction of the third."""
+        night = self._night
+        ids = night.lab.peer_ids
+        self._wait("two bids", lambda: bool(self._rank_for_uninvolved()))
+        liar = self._rank_for_uninvolved()[0]
+        night.switch_off(liar)
+        night.lab.programs[liar] = "devnet.byzantine.forger"
+        night.switch_on(liar)
+        self._wait("the liar to lead again", lambda: self._rank_for_uninvolved()[:1] == [liar])
+        self._wait("three bids", lambda: len(self._read_bids(ANN)) == len(_SELLERS))
+        (self._project / "report.csv").unlink()
+        words = "--check", "--on", ids[liar], "--env", "AT_HOME=1", "--", "sh", "report.sh"
+        said = night.type(ANN, "exec", "--yes", *words)
+        if "is outvoted" not in said or "Nobody is blamed" in said:
+            self._faults.append(f"the check has said: {said}")
+        self._wait("the liar to fall behind", lambda: self._rank_for_uninvolved()[1:] == [liar])
+        night.type(SOUND, "exec", "--yes", "--", "true")
+        if night.ask(SOUND, "/v1/jobs")["jobs"][0]["command"]["seller"] == ids[liar]:
+            self._faults.append("the liar has won the next auction")
+
+    def _read_bids(self, buyer: str) -> dict[str, CommandBid]:
+        bids = msgspec.convert(self._night.ask(buyer, "/v1/commands/bids"), CommandBids).bids
+        names = {peer: name for name, peer in self._night.lab.peer_ids.items()}
+        return {names[bid.peer]: bid for bid in bids if not bid.obstacle}
+
+    def _rank_for_uninvolved(self) -> list[str]:
+        """The two other sellers as SOUND ranks them. Empty unless both bid."""
+        bids = self._read_bids(SOUND)
+        scores = {x: compute_score(make_offer(bids[x], None), Demand()) for x in bids}
+        return sorted(scores, key=scores.__getitem__) if len(scores) == 2 else []
 
     def audit(self, seconds: float) -> Part:
         night = self._night

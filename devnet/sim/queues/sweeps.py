@@ -253,7 +253,7 @@ def simulate_accidents(seed: int) -> Result:
 
 
 def simulate_attended(seed: int) -> Result:
-    """The same accidents in an attended sweep. The buyer's own machine works, so it fails no input."""
+    """The same accidents in an attended sweep. No input fails on the buyer's own machine."""
     dice = random.Random(seed)
     sellers = _draw_sellers(dice, may_retry=False)
     count = dice.randint(5, 60)

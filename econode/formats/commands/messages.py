@@ -69,6 +69,7 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 _Text = Annotated[str, msgspec.Meta(max_length=2_000)]
 _TerminalDimension = Annotated[int, msgspec.Meta(ge=0, le=10_000)]
 _Name = Annotated[bytes, msgspec.Meta(max_length=1_000)]
+_Digest = Annotated[bytes, msgspec.Meta(max_length=32)]
 _Names = Annotated[tuple[_Name, ...], msgspec.Meta(max_length=LEFTOVER_NAMES_MAX)]
 _PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_length=2_200)]
 _PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
@@ -132,6 +133,28 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """Whether nothing may start before a `Follow` says so. From revision 4 on."""
     awaits_recovery: bool = False
     """Whether an array's run stays queued if the machine fails before its start. Revision 4."""
+    is_checked: bool = False
+    """Whether runs get an empty `~/.cache`, and report their `Conditions`. Revision 4."""
+
+    @property
+    def is_whole_job(self) -> bool:
+        """Whether the run is its job's only one, so that the job ends with it."""
+        return not (self.is_one_of_many or self.is_checked)
+
+
+class Conditions(msgspec.Struct, frozen=True):
+    """What may make an honest run's result differ from another's. Nobody can verify them.
+
+    `processor` is a digest of the CPU's features. `programs` is one of the code that the run has
+    used from outside the project, and empty if that is unknown. A run `has_grants` if it had the
+    network, a GPU or a folder of its seller. It `was_disturbed` by a restart or by the kernel.
+    """
+
+    cores: _Count
+    processor: _Digest
+    programs: _Digest
+    has_grants: bool
+    was_disturbed: bool
 
 
 class Leftovers(msgspec.Struct, frozen=True):
@@ -166,6 +189,8 @@ class Outcome(msgspec.Struct, frozen=True):
     run_ms: _Count = 0
     memory_bytes: _Count = 0
     """From revision 4 on, the responses about one run have these three. The memory is its peak."""
+    conditions: Conditions | None = None
+    """Those of a run that `is_checked`."""
 
     @property
     def is_machines_failure(self) -> bool:

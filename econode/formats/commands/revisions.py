@@ -21,32 +21,34 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The abilities of a seller's release. `Done` and `Progress` carry its revision."""
 
     keeps_cache: bool
-    """It keeps a project's `~/.cache`, and returns files from outside the project. Since 0.5.0."""
+    """The seller keeps a project's `~/.cache`, and returns files from outside it. Since 0.5.0."""
     can_forget: bool
-    """It deletes a project or its cache on a `Forget`. Since 0.5.0."""
+    """The seller deletes a project or its cache on a `Forget`. Since 0.5.0."""
     mounts_includes: bool
-    """It mounts files outside the project: includes and carried packages. Since 0.5.0."""
+    """The seller mounts files outside the project: includes and carried packages. Since 0.5.0."""
     starts_in_subfolder: bool
-    """It starts a command in the order's `working_folder`. Since 0.5.0."""
+    """The seller starts a command in the order's `working_folder`. Since 0.5.0."""
     installs_tools: bool
-    """It builds the order's `tools`, which `--with` names. Since 0.5.0."""
+    """The seller builds the order's `tools`, which `--with` names. Since 0.5.0."""
     has_queue: bool
-    """It stores its queue, takes `Withdraw`, and obeys an order's `rate`, `bid`, `gpus`,
+    """The seller stores its queue, takes `Withdraw`, and obeys an order's `rate`, `bid`, `gpus`,
     `time_limit_s` and `may_retry`. Since 0.5.0."""
     lends_idle_cores: bool
-    """It lets an order that `borrows` use idle cores, and bills the busy ones. Since 0.5.0."""
+    """The seller lends idle cores to an order that `borrows`, and bills busy ones. Since 0.5.0."""
     runs_arrays: bool
-    """It takes an order that `is_array`, as `--each` needs. Since 0.5.0."""
+    """The seller takes an order that `is_array`, as `--each` needs. Since 0.5.0."""
     has_streams: bool
-    """It serves terminals, shells and forwarded ports. Since 0.5.0."""
+    """The seller serves terminals, shells and forwarded ports. Since 0.5.0."""
     stores_offered_chunks: bool
-    """It stores the chunks that come with an `Offer`. Since 0.5.0."""
+    """The seller stores the chunks that come with an `Offer`. Since 0.5.0."""
     explains_failures: bool
-    """Its outcomes say whether a run has begun, and whether it met its own limit. Since 0.6.0."""
+    """An outcome says whether the run has begun, and whether it met its own limit. Since 0.6.0."""
     names_grants: bool
-    """Its response to a probe says whether it grants folders and the network. Since 0.6.0."""
+    """A probe's response says whether the seller grants folders and the network. Since 0.6.0."""
     runs_chains: bool
-    """It lets an order that `follows` wait for a `Follow`. Since 0.6.0."""
+    """The seller lets an order that `follows` wait for a `Follow`. Since 0.6.0."""
+    states_conditions: bool
+    """The seller obeys an order that `is_checked`. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -64,6 +66,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             explains_failures=revision >= _REVISION_OF_CHAINS,
             names_grants=revision >= _REVISION_OF_CHAINS,
             runs_chains=revision >= _REVISION_OF_CHAINS,
+            states_conditions=revision >= _REVISION_OF_CHAINS,
         )
 
 
@@ -71,15 +74,15 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The abilities of a buyer's release. An `Order` carries its revision."""
 
     manages_outside_files: bool
-    """It fetches files from outside the project, and can clear a cache. Since 0.5.0."""
+    """The buyer fetches files from outside the project, and can clear a cache. Since 0.5.0."""
     renews_tab: bool
-    """It renews a tab that has lapsed while its command ran. Since 0.5.0."""
+    """The buyer renews a tab that has lapsed while its command ran. Since 0.5.0."""
     opens_streams: bool
-    """It can open a shell or a port of a running command. Since 0.5.0."""
+    """The buyer can open a shell or a port of a running command. Since 0.5.0."""
     declines_gpus: bool
-    """It sets an order's `gpus` to 0, unless it has told its user of a GPU. Since 0.5.0."""
+    """The buyer sets an order's `gpus` to 0, unless it has told its user of a GPU. Since 0.5.0."""
     heeds_pauses: bool
-    """It takes the inputs of a paused array elsewhere. Since 0.6.0."""
+    """The buyer takes the inputs of a paused array elsewhere. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:

@@ -27,7 +27,7 @@ _DECOMPRESSORS: dict[bytes, Callable[[IO[bytes]], Any]] = {
 }
 
 Blob = bytes | Path
-_Entries = Iterator[tuple[str, IO[bytes]]]
+_Entries = Iterator[tuple[str, str, IO[bytes]]]
 
 
 class Member(NamedTuple):
@@ -35,6 +35,8 @@ class Member(NamedTuple):
 
     metadata: str
     path: Path
+    name: str
+    """As in the archive; empty for the content of a compressed file."""
 
 
 class _TarHeader(tarfile.TarInfo):
@@ -55,8 +57,8 @@ def unpack(blob: Blob, folder: Path, bytes_max: int) -> list[Member] | None:
     members: list[Member] = []
     try:
         with open_blob(blob) as file:
-            for metadata, stream in _read_entries(file):
-                members.append(Member(metadata, folder / str(len(members))))
+            for metadata, name, stream in _read_entries(file):
+                members.append(Member(metadata, folder / str(len(members)), name))
                 bytes_max -= _copy(stream, members[-1].path, bytes_max)
                 if bytes_max < 0 or len(members) > MEMBERS_MAX:
                     return None
@@ -80,7 +82,7 @@ def _read_entries(file: IO[bytes]) -> _Entries:
     if head.startswith(b"ustar", _TAR_MAGIC_OFFSET):
         return _read_tar(file)
     return (
-        (magic.hex(), decompress(file))
+        (magic.hex(), "", decompress(file))
         for magic, decompress in _DECOMPRESSORS.items()
         if head.startswith(magic)
     )
@@ -95,7 +97,7 @@ def _read_zip(file: IO[bytes]) -> _Entries:
             mode = entry.external_attr >> 16
             file_type = mode >> 12
             metadata = ("zip", entry.filename, file_type, mode & _EXECUTE_BITS)
-            yield repr(metadata), archive.open(entry)
+            yield repr(metadata), entry.filename, archive.open(entry)
 
 
 def _read_tar(file: IO[bytes]) -> _Entries:
@@ -103,4 +105,4 @@ def _read_tar(file: IO[bytes]) -> _Entries:
         for entry in archive:
             metadata = ("tar", entry.name, entry.type, entry.linkname, entry.mode & _EXECUTE_BITS)
             stream = archive.extractfile(entry) if entry.isreg() else None
-            yield repr(metadata), stream or io.BytesIO()
+            yield repr(metadata), entry.name, stream or io.BytesIO()

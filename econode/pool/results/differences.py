@@ -13,7 +13,7 @@ from pathlib import Path, PurePath
 from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
-from econode.pool.results.archives import Blob, open_blob, unpack
+from econode.pool.results.archives import Blob, Member, open_blob, unpack
 from econode.values.closeness import compare_trees
 from econode.values.tree import InvalidValue, Tree, decode_tree
 
@@ -27,7 +27,7 @@ UNPACKED_BYTES_MAX = 256 << 20
 """The most that is unpacked of an archive within a value."""
 _BLOCK_BYTES = 1 << 20
 _ITEM_CODES: dict[str, Literal["B", "H", "I", "Q"]] = {"1": "B", "2": "H", "4": "I", "8": "Q"}
-_SEPARATORS = re.compile(rb"""((?!(?<=-\d\d) \d\d:)[\s,;"'<>=|()\[\]{}]+)""")
+SEPARATORS = re.compile(rb"""((?!(?<=-\d\d) \d\d:)[\s,;"'<>=|()\[\]{}]+)""")
 """Matches whitespace and punctuation between words, except the space in "2026-01-31 12:00"."""
 _DIGIT = re.compile(rb"\d")
 _SCALARS = ("int", "str", "complex", "decimal", "fraction", "uuid", "scalar", "numbers")
@@ -123,7 +123,7 @@ class Differ:
     ) -> Iterator[Address]:
         if address in self._skipped:
             return
-        if first is second or _are_equal(first, second):
+        if first is second or are_equal(first, second):
             self.has_equal_data |= is_data
         elif (words := _split_text(first)) is None:
             yield from self._compare_archives(address, first, second)
@@ -153,11 +153,16 @@ class Differ:
             if [member.metadata for member in ours] != [member.metadata for member in theirs]:
                 yield address
                 return
-            for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
-                inner = (*address, ("member", len(ours), index))
-                for differing in self._compare_blobs(inner, our.path, their.path, is_data=True):
-                    self.has_opaque_file |= differing == inner and len(ours) == 1
-                    yield differing
+            yield from self._compare_members(address, ours, theirs)
+
+    def _compare_members(
+        self, address: Address, ours: list[Member], theirs: list[Member]
+    ) -> Iterator[Address]:
+        for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
+            inner = (*address, ("member", len(ours), index))
+            for differing in self._compare_blobs(inner, our.path, their.path, is_data=True):
+                self.has_opaque_file |= differing == inner and len(ours) == 1
+                yield differing
 
     def _compute_unpack_limit(self, folder: str) -> int:
         if self._is_first_own:
@@ -224,7 +229,7 @@ def _to_bytes(leaf: str | memoryview) -> bytes:
     return bytes(leaf)
 
 
-def _are_equal(first: Blob, second: Blob) -> bool:
+def are_equal(first: Blob, second: Blob) -> bool:
     with open_blob(first) as ours, open_blob(second) as theirs:
         while (block := ours.read(_BLOCK_BYTES)) == theirs.read(_BLOCK_BYTES):
             if not block:
@@ -240,4 +245,4 @@ def _split_text(blob: Blob) -> Sequence[bytes] | None:
         is_text = len(data) <= TEXT_BYTES_MAX and "\0" not in data.decode()
     except UnicodeError:
         return None
-    return _SEPARATORS.split(data) if is_text else None
+    return SEPARATORS.split(data) if is_text else None

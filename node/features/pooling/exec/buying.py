@@ -226,10 +226,10 @@ class CommandPurchases:
                 raise Problem("too-dear", "the order's rate is far above the usual", status=403)
             purchase.rates = Rates(0, 0, raise_rate(order.rate, order.bid))
         # Bids are on cores, and say nothing about the wait for another job.
-        if not (order.is_one_of_many or order.gpus != 0 or head.memory_bytes or order.follows):
+        if order.is_whole_job and not (order.gpus != 0 or head.memory_bytes or order.follows):
             cores = 1 if order.borrows else head.cores
             self._experience.expect_start(job, records[purchase.seller], cores)
-        if not order.is_one_of_many:
+        if order.is_whole_job:
             folder = order.path.decode(errors="replace")
             peer = compute_peer_id(purchase.seller)
             job.record.command = JobCommand(peer, purchase.id.hex(), folder)

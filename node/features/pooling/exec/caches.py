@@ -6,6 +6,7 @@ So a project whose commands overlap gets several folders.
 
 import hashlib
 import os
+import secrets
 import time
 from collections.abc import AsyncIterator, Iterable
 from contextlib import asynccontextmanager
@@ -43,11 +44,17 @@ class HomeCaches:
         return sum(self._sizes.values())
 
     @asynccontextmanager
-    async def lend(self, project: bytes, user: int = 0) -> AsyncIterator[Path]:
-        names = (f"{_name_project(project)}-{user}-{number}" for number in count())
+    async def lend(
+        self, project: bytes, user: int = 0, is_empty: bool = False
+    ) -> AsyncIterator[Path]:
+        """Yield a folder. One that `is_empty` is new, and is removed afterwards."""
+        numbers = [secrets.token_hex(8)] if is_empty else count()
+        names = (f"{_name_project(project)}-{user}-{number}" for number in numbers)
         name = next(name for name in names if name not in self._busy)
         (self._folder / name).mkdir(exist_ok=True)
         self._busy.add(name)
+        if is_empty:
+            self._cleared.add(name)
         try:
             yield self._folder / name
         finally:

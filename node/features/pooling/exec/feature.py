@@ -22,6 +22,7 @@ from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.serving import CommandServer
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.sweeps import Sweeps
+from node.features.pooling.exec.verdicts import CommandVerdicts
 from node.features.pooling.exec.ware import CommandSales
 
 FEATURE = Feature(
@@ -44,6 +45,7 @@ FEATURE = Feature(
         Chains,
         Mover,
         CommandResults,
+        CommandVerdicts,
         Inspector,
         QueueViews,
     ),

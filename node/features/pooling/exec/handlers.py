@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import Query, Request, Response
 from fastapi.responses import StreamingResponse
 
-from econode.schemas.commands import ON_CHARS_MAX
+from econode.schemas.commands import ON_CHARS_MAX, CheckReport
 from econode.schemas.starts import StartPlan, StartShown
 from econode.schemas.sweeps import SweepPlan, SweepReceipt, SweepTurn
 from node.api.bodies import answer, parse
@@ -22,6 +22,7 @@ from node.features.pooling.exec.queues import QueueViews
 from node.features.pooling.exec.results import CommandResults
 from node.features.pooling.exec.schemas import CommandOrder
 from node.features.pooling.exec.sweeps import Sweeps
+from node.features.pooling.exec.verdicts import CommandVerdicts
 from node.features.tasks.jobs.service import Jobs
 from node.routes.route import BYTES
 from node.schemas.peer_ids import read_peer_id
@@ -149,6 +150,12 @@ class CommandHandlers(Handlers):
         """Mark a detached `exec --each` as fetched."""
         receipt = parse(await request.body(), SweepReceipt)
         return answer(self._node.services[Sweeps].note_fetched(prefix.lower(), receipt.done))
+
+    @handles(routes.CHECKS)
+    async def _note_check(self, prefix: Prefix, request: Request) -> Response:
+        """Report a check of `exec --check`, and get the sellers' records."""
+        report = parse(await request.body(), CheckReport)
+        return answer(self._node.services[CommandVerdicts].take(prefix.lower(), report))
 
     @handles(routes.QUEUES)
     async def _list_queues(self, local: _Local = False, prices: _Prices = False) -> Response:

@@ -1,6 +1,8 @@
 """Routes of the local API for commands."""
 
 from econode.schemas.commands import (
+    CheckReport,
+    CheckStanding,
     CommandBids,
     CommandLog,
     CommandUsage,
@@ -75,6 +77,15 @@ PLAN_START = Route(
     body=StartPlan,
     body_bytes_max=128 << 20,
     problems=(409, 507),
+)
+CHECKS = Route(
+    "PUT",
+    "/v1/jobs/{prefix}/checks",
+    CheckStanding,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=CheckReport,
 )
 QUEUES = Route("GET", "/v1/queue", Queues, right="read")
 DRAIN = Route(

@@ -12,7 +12,7 @@ import msgspec
 import trio
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import WARE, Order, Outcome
+from econode.formats.commands.messages import WARE, Conditions, Order, Outcome
 from econode.formats.commands.queue_messages import Member
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
@@ -24,6 +24,7 @@ from node.containers.container import Container, open_container
 from node.containers.script import find_setsid
 from node.containers.spec import Grants, Mount, Spec
 from node.environments.building import Builder, PreparedEnvironment
+from node.environments.processor import digest_features
 from node.features.joining.router.outside import OutsideWatch
 from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.storage import CommandStorage
@@ -224,6 +225,7 @@ class CommandRunner:
             disk_bytes=0,
             has_terminal=order.has_terminal,
             takes_shells=_is_interactive(order) and bool(find_setsid()),
+            watched_environment=prepared.mounts if order.is_checked else None,
             limits=replace(limits, wall_s=inf),  # the attempt enforces the time limit
             priority=self._executor.guests.priority,
             has_network=grants.has_network,
@@ -283,7 +285,21 @@ class CommandRunner:
             raise failure
         if exit_code and container.has_seen_memory_kill():
             run.warn("the seller ran out of memory, and its kernel may have killed a child process")
-        return Outcome(exit_code)
+        return Outcome(exit_code, conditions=await _describe_conditions(run, spec, container))
+
+
+async def _describe_conditions(
+    run: HostedRun, spec: Spec, container: Container
+) -> Conditions | None:
+    if container.programs is None:
+        return None
+    return Conditions(
+        cores=spec.cores,
+        processor=digest_features(),
+        programs=await _to_thread(container.programs.compute_digest),
+        has_grants=bool(spec.has_network or spec.gpus or spec.granted_folders),
+        was_disturbed=run.record.starts > 1 or container.has_seen_memory_kill(),
+    )
 
 
 def count_promised_gpus(order: Order) -> int:
@@ -295,7 +311,7 @@ def count_promised_gpus(order: Order) -> int:
 
 def _is_interactive(order: Order) -> bool:
     """Whether its buyer could open a shell or a port."""
-    return BuyerAbilities.from_revision(order.revision).opens_streams and not order.is_one_of_many
+    return BuyerAbilities.from_revision(order.revision).opens_streams and order.is_whole_job
 
 
 async def _name_first_port(run: HostedRun, container: Container) -> None:

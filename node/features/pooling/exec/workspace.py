@@ -105,7 +105,8 @@ class Workspace:
             return
         try:
             mounts = create_surroundings(self._command.surroundings, order.path)
-            async with self._space.caches.lend(order.path, order.cache) as cache:
+            caches = self._space.caches
+            async with caches.lend(order.path, order.cache, is_empty=order.is_checked) as cache:
                 yield [*mounts, Mount(cache, f"{HOME}/.cache")]
         finally:
             with trio.CancelScope(shield=True):

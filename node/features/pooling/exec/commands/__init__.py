@@ -129,6 +129,10 @@ def _exec(
     gpus: _Gpus = None,
     time: _Time = None,
     retry: _Retry = False,
+    check: Annotated[
+        bool,
+        typer.Option("--check", help="Also run it at another owner's machine, and compare first."),
+    ] = False,
     urgent: _Urgent = None,
     tty: _Tty = False,
     ports: _Ports = None,
@@ -182,7 +186,8 @@ def _exec(
     """Run any program at a partner.
 
     The current folder and the active Python or conda environment go along, and changed files come
-    back. Nobody checks the result. The exit code is the command's, or 125 if Econode has failed.
+    back. Only --check checks the result. The exit code is the command's, or 125 if Econode or the
+    check has failed.
 
     \b
     Example:
@@ -209,6 +214,11 @@ def _exec(
     if (tty or ports) and (detach or each is not None):
         later = "for a detached one, use `econode job shell` or `econode job logs --port`"
         raise typer.BadParameter(f"--tty and --port need one command in the foreground; {later}")
+    if check and (tty or ports or detach or forget):
+        raise typer.BadParameter(
+            "--check compares whole results while you wait: leave out --tty, --port, --detach and"
+            " --forget"
+        )
     if as_json and (tty or dry_run):
         raise typer.BadParameter("--json describes a plain run: leave out --tty and --dry-run")
     if tty and retry:
@@ -224,6 +234,7 @@ def _exec(
         gpus=gpus,
         time_limit_s=parsing.parse_time(time),
         may_retry=retry,
+        is_checked=check,
         has_terminal=tty,
         ports=parsing.parse_ports(ports or []),
         bid=urgent or options.Options.bid,

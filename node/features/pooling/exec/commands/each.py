@@ -89,6 +89,11 @@ class EachRunner:
         SweepNotes(os.getcwdb(), "", names, None, {}).save(shipment.project.history, launch.job)
         if runs_here:
             self._local.prepare(has_partners=bool(bids))
+        if launch.options.is_checked:
+            from node.features.pooling.exec.commands.sampling import Sampler  # slow to import
+
+            self._scout.sampler = Sampler(sweep, self._attendance, self._local)
+            self._scout.sampler.prepare(bids)
         if bids:
             self._announce_differences(runs_here)
         locations = [f"{self._local.slots} here"] if runs_here else []
@@ -151,6 +156,8 @@ class EachRunner:
         failed = self._sweep.list_unfinished()
         for item in failed:
             self._display.report_failed_input(item.text, item.failure)
+        if self._scout.sampler is not None:
+            self._scout.sampler.print_summary()
         line = f"{self._attendance.done} of {len(self._sweep.items)} done"
         if self._attendance.runs_by_location:
             counts = ", ".join(

@@ -72,6 +72,10 @@ def _run(options: Options, link: Link, consent: Consent) -> int:
         job = OpenJob(options, link, consent, 1)
         with starting.open_launch(job) as launch, launch.fail_job_on_error():
             return forget_project(launch)
+    if options.each is None and options.is_checked:
+        from node.features.pooling.exec.commands.own_witness import OwnWitness
+
+        return starting.run_command(options, link, consent, OwnWitness)
     if options.each is None:
         return starting.run_command(options, link, consent)
     from node.features.pooling.exec.commands import detaching, each, inputs

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from math import inf
+from typing import TYPE_CHECKING
 
 from econode.exec import transfer
 from econode.exec.link import Seller
@@ -23,6 +24,9 @@ from node.features.pooling.exec.commands.seller_places import (
 from node.features.pooling.exec.commands.sweep import Sweep
 from node.problem import Problem
 
+if TYPE_CHECKING:
+    from node.features.pooling.exec.commands.sampling import Sampler
+
 _SCOUT_SECONDS = 2.0
 _REJOIN_SECONDS = 15.0
 """The time until a seller that has failed is tried again. It doubles with each try."""
@@ -35,6 +39,7 @@ class Scout:
         self._launch = sweep.launch
         self._display = sweep.launch.display
         self._local = local
+        self.sampler: Sampler | None = None
         self.places: dict[str, SellerPlace] = {}
         """The newest place of each seller."""
         self._opening: set[str] = set()
@@ -93,7 +98,7 @@ class Scout:
         try:
             files = self._send_files(seller, is_late)
             kind = ArrayPlace if checker.get_abilities(bid.peer).runs_arrays else OldSellerPlace
-            place = kind(self._sweep, self._attendance, self._local, bid, files)
+            place = kind(self._sweep, self._attendance, self._local, bid, files, self.sampler)
             if isinstance(place, ArrayPlace):
                 place.open(bid)
             self.places[bid.peer] = place

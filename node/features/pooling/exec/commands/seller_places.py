@@ -6,6 +6,7 @@ import time
 from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -24,6 +25,9 @@ from node.features.pooling.exec.commands.local_runs import LocalRuns
 from node.features.pooling.exec.commands.sweep import Sweep, await_array
 from node.problem import Problem
 from protocols.runs.placing import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
+
+if TYPE_CHECKING:
+    from node.features.pooling.exec.commands.sampling import Sampler
 
 _BATCH_BYTES = 4 << 20
 _BATCH_INPUTS = 16
@@ -48,7 +52,10 @@ class SellerPlace(Place):
         local: LocalRuns,
         bid: CommandBid,
         files: SentFiles,
+        sampler: "Sampler | None",
     ) -> None:
+        self._bid = bid
+        self._sampler = sampler
         self._seller = sweep.launch.checker.make_seller(bid)
         super().__init__(bid.peer, self._seller.name, 0)
         self._sweep = sweep
@@ -98,6 +105,10 @@ class SellerPlace(Place):
             if outcome.is_machines_failure and (problem := sale.find_problem()):
                 return msgspec.structs.replace(outcome, failure=str(problem))  # such as the budget
             return outcome
+        if self._sampler is not None and self._sampler.draws(self._bid.peer):
+            unsent = self._files.unsent
+            checked = self._sampler.check(item, self._bid, unsent, command, outcome, output)
+            return self._attendance.conclude(*checked)
         baseline = self._sweep.make_baseline(item, self._files.unsent)
         with self._transfers, self._attendance.stop_if_undelivered(item):
             delivery = self._launch.make_delivery(command.seller, baseline, str(item.number))

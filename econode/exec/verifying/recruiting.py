@@ -1,0 +1,171 @@
+"""Finds the machines that check a job, within the user's consent."""
+
+import os
+import threading
+from collections.abc import Callable, Sequence
+from dataclasses import replace
+
+from econode.exec import routes
+from econode.exec.asking import describe_size
+from econode.exec.auction import Auction
+from econode.exec.display import YES
+from econode.exec.launch import Launch
+from econode.exec.verifying.voting import Witness
+from econode.exec.verifying.witnesses import SellerWitness, Task
+from econode.problem import Problem
+from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
+
+MakeOwnWitness = Callable[[Launch, Task], Witness]
+"""Gives the user's own machine as a witness. Raises Problem if it cannot be one."""
+_OWN_TOPIC = "checks here"
+_NO_THIRD = "no third owner's machine can run it"
+
+
+class Recruiter:
+    """The witnesses of one job. Thread-safe; methods raise Problem or OSError.
+
+    A list of sellers in `--on` bounds the witnesses. A single name only chooses the first.
+    """
+
+    def __init__(self, launch: Launch, program: str, make_own: MakeOwnWitness | None) -> None:
+        self._launch = launch
+        self._program = program
+        self._make_own = make_own
+        self._auction = launch.auction
+        if launch.options.on is not None and "," not in launch.options.on:
+            anywhere = replace(launch.options, on=None)
+            self._auction = Auction(anywhere, launch.link, program, launch.auction.known_sellers)
+        self._bids = self._auction.list_bids()
+        self.standings: dict[str, SellerStanding] = {}
+        self._refusals: dict[str, str] = {}
+        """Why each of these sellers is no witness."""
+        self._may_run_here: bool | None = None
+        self._lock = threading.RLock()
+        self._reports = 0
+        self._ask_standings()
+
+    def _ask_standings(self) -> None:
+        try:
+            self.report(CheckReport(0))
+        except Problem as problem:
+            if problem.status not in (404, 405):
+                raise
+            detail = "the running node has an older release, which cannot check commands"
+            raise Problem("unexpected-answer", detail, remedy="restart the node") from None
+
+    def report(self, report: CheckReport) -> None:
+        """Tell the node how a check has ended, and learn the sellers' records."""
+        with self._lock:
+            self._reports += 1
+            numbered = CheckReport(self._reports, report.passed, report.doubted, report.blamed)
+        link = self._launch.link
+        response = link.call_patiently(routes.CHECKS, numbered, prefix=link.job)
+        self.standings |= {seller.peer: seller for seller in response.sellers}
+
+    def get_owner(self, peer: str) -> str:
+        return self.standings[peer].owner if peer in self.standings else peer
+
+    def make_witness(self, task: Task, bid: CommandBid) -> SellerWitness:
+        return SellerWitness(self._launch, task, bid, self.get_owner(bid.peer))
+
+    def choose_bid(self, taken: Sequence[str], needs_new_owner: bool) -> CommandBid | None:
+        """The best seller beside the `taken` ones that can run the command. Other owners' first."""
+        owners = set(map(self.get_owner, taken))
+        with self._lock:
+            for bid in sorted(self._bids, key=lambda bid: self.get_owner(bid.peer) in owners):
+                if bid.peer in taken or bid.peer in self._refusals:
+                    continue
+                if needs_new_owner and self.get_owner(bid.peer) in owners:
+                    break
+                try:
+                    if bid.peer not in self._launch.packer.environments:
+                        self._launch.checker.check(bid, self._program)
+                    return bid
+                except Problem as problem:
+                    self._refusals[bid.peer] = problem.detail
+        return None
+
+    def recruit(self, task: Task, taken: Sequence[Witness], needs_new_owner: bool) -> Witness | str:
+        """A further witness, or the reason why there is none. The project must be packed."""
+        peers = [witness.peer for witness in taken]
+        with self._lock:
+            while bid := self.choose_bid(peers, needs_new_owner):
+                if self._admit(bid):
+                    return self.make_witness(task, bid)
+            if not needs_new_owner or "" in peers:
+                return "; ".join([_NO_THIRD, *self._refusals.values()])
+            try:
+                return self._recruit_own(task)
+            except Problem as problem:
+                return f"{self._explain_no_second(peers)}, and {problem.detail}"
+
+    def _admit(self, bid: CommandBid) -> bool:
+        launch = self._launch
+        packer = launch.packer
+        if bid.peer in packer.environments:
+            return True
+        name = launch.checker.make_seller(bid).name
+        if not packer.may_join(bid.peer):
+            root = os.fsdecode(packer.shipment.scope.root)
+            size = describe_size(packer.shipment.scan)
+            line = f"for the check, {root} ({size}) also goes to {name}, who can read it"
+            if not self._get_consent(bid, line):
+                self._refusals[bid.peer] = f"you have not agreed that {name} gets the folder"
+                return False
+        packer.note_recipients([bid])
+        packer.admit(bid)
+        return True
+
+    def _get_consent(self, bid: CommandBid, line: str) -> bool:
+        launch = self._launch
+        if launch.options.is_confirmed:
+            if is_agreed := launch.packer.confirm_late(bid):
+                launch.display.print_status(line)
+            return is_agreed
+        return self._ask(line, "Send it? [y/N]")
+
+    def _ask(self, line: str, question: str) -> bool:
+        display = self._launch.display
+        with display.lock:
+            if not display.can_ask():
+                return False
+            display.print_status(line)
+            return display.ask(question) in YES
+
+    def _explain_no_second(self, taken: Sequence[str]) -> str:
+        reasons = list(self._refusals.values())
+        for bid in self._bids:
+            if bid.peer not in (*taken, *self._refusals):
+                name = self._launch.checker.make_seller(bid).name
+                reasons.append(f"by its invitation, {name} may have the same owner")
+        because = f" ({'; '.join(reasons)})" if reasons else ""
+        return f"no second owner's machine can run it{because}"
+
+    def _recruit_own(self, task: Task) -> Witness:
+        launch = self._launch
+        if launch.consent.token:
+            raise _refuse("this machine never checks for a token")
+        if self._make_own is None:
+            raise _refuse("this machine checks only for `econode exec`")
+        witness = self._make_own(launch, task)
+        if self._may_run_here is None:
+            self._may_run_here = self._agrees_to_run_here()
+        if not self._may_run_here:
+            raise _refuse("you have not agreed that this machine runs it too; --yes agrees")
+        return witness
+
+    def _agrees_to_run_here(self) -> bool:
+        history = self._launch.packer.shipment.project.history
+        if self._launch.options.is_confirmed or history.get(_OWN_TOPIC) is not None:
+            return True
+        line = (
+            "no second owner's machine can check this command. This machine can: in a sandbox like"
+            " a seller's, with a copy of the project"
+        )
+        if is_agreed := self._ask(line, "Check this project's commands here? [y/N]"):
+            history.put(_OWN_TOPIC, {b"": b""})
+        return is_agreed
+
+
+def _refuse(detail: str) -> Problem:
+    return Problem("unchecked", detail)

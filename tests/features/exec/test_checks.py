@@ -1,0 +1,252 @@
+"""How `exec --check` compares results and votes on them, with witnesses that run no process."""
+
+import io
+import json
+import pickle
+import random
+import struct
+import zipfile
+from collections import defaultdict
+from itertools import count
+
+import numpy as np
+import pytest
+from msgspec.structs import replace
+
+from econode.exec.verifying.results import Comparer, Result
+from econode.exec.verifying.voting import Finding, Vote
+from econode.exec.verifying.witnesses import make_output
+from econode.folders.baseline import Baseline, Terms
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.messages import STDOUT, Conditions, Outcome
+
+ALIKE = Conditions(2, b"processor", b"programs", has_grants=False, was_disturbed=False)
+
+
+class Machine:
+    """`program` gives the files of a run, with its output under "" and its exit code under 0."""
+
+    def __init__(self, program, owner=None, run_ms=100, **conditions):
+        self.program, self.owner, self.run_ms = program, owner, run_ms
+        self.conditions = replace(ALIKE, **conditions)
+        self.runs = 0
+
+    def run(self):
+        self.runs += 1
+        made = self.program()
+        if made is None:
+            return "it cannot be reached"
+        files = {"": made} if isinstance(made, str) else dict(made)
+        outcome = Outcome(files.pop(0, 0), run_ms=self.run_ms, conditions=self.conditions)
+        output = make_output(self.folder)
+        output[STDOUT].write_text(files.pop("", ""))
+        entries, chunks = [], {}
+        for name, data in sorted(files.items()):
+            recipe, own = cut_bytes(data.encode() if isinstance(data, str) else data)
+            entries.append(Entry(name.encode(), Kind.FILE, recipe, 0o644))
+            chunks |= own
+        return Result(outcome, output, entries, lambda keys: map(chunks.get, keys), None, None)
+
+
+@pytest.fixture
+def vote(tmp_path):
+    def decide(*given):
+        machines = [each if isinstance(each, Machine) else Machine(each) for each in given]
+        for name, machine in zip("abcd", machines, strict=False):
+            machine.peer = machine.name = name
+            machine.owner = machine.owner or name
+            machine.folder = tmp_path
+
+        def recruit(taken):
+            return next((x for x in machines if x not in taken), "there is nobody else")
+
+        compare = Comparer(Baseline(Terms(), {}, {}), tmp_path).compare
+        ballot = Vote(compare, lambda some: [x.run() for x in some], recruit, defaultdict(set))
+        return ballot.decide({machine: machine.run() for machine in machines[:2]})
+
+    return decide
+
+
+def is_blamed(verdict):
+    return verdict.loser is not None and not verdict.excuse
+
+
+def save_array(numbers, save=np.save):
+    save(file := io.BytesIO(), numbers)
+    return file.getvalue()
+
+
+def save_safetensors(numbers):
+    data = numbers.astype("<f4").tobytes()
+    fields = {"dtype": "F32", "shape": [len(numbers)], "data_offsets": [0, len(data)]}
+    header = json.dumps({"__metadata__": {"format": "pt"}, "weight": fields}).encode()
+    return struct.pack("<Q", len(header)) + header + data
+
+
+def save_like_torch(numbers):
+    """A zip file with the members, and the reference to a storage, that `torch.save` writes."""
+    data = numbers.astype("<f4").tobytes()
+    listing = b"\x80\x02(X\x07\0\0\0storageq\0ctorch\nFloatStorage\nq\x01X\x01\0\0\x000q\x02tQ."
+    with zipfile.ZipFile(file := io.BytesIO(), "w") as archive:
+        archive.writestr(zipfile.ZipInfo("model/data.pkl"), listing)
+        archive.writestr(zipfile.ZipInfo("model/data/0"), data)
+        archive.writestr(zipfile.ZipInfo("model/.data/serialization_id"), str(hash(data)))
+    return file.getvalue()
+
+
+FORMATS = {
+    "": lambda x: "".join(f"epoch {i}: loss {y!r}\n" for i, y in enumerate(x.tolist())),
+    "table.csv": lambda x: "step,loss\n" + "".join(f"{i},{y}\n" for i, y in enumerate(x.tolist())),
+    "scores.json": lambda x: json.dumps({"scores": x.tolist()}),
+    "array.npy": lambda x: save_array(x.reshape(-1, 4)),
+    "wide.npy": lambda x: save_array(x.astype("f4")),
+    "arrays.npz": lambda x: save_array(x, np.savez_compressed),
+    "model.safetensors": save_safetensors,
+    "model.pt": save_like_torch,
+    "model.pkl": lambda x: pickle.dumps({"weights": x.tolist()}),
+}
+
+
+@pytest.mark.parametrize("name", FORMATS)
+def test_one_altered_number_is_outvoted_unless_it_is_within_the_tolerance(vote, name):
+    dice = np.random.default_rng(1)
+    right = 1 + dice.random(200)
+    for position in range(3):
+        for factor in (1.001, 1.00001):
+            wrong = right.copy()
+            wrong[dice.integers(200)] *= factor
+            programs = [lambda: {name: FORMATS[name](right)}] * 2
+            programs.insert(position, lambda wrong=wrong: {name: FORMATS[name](wrong)})
+            verdict = vote(*programs)
+            if factor > 1.0001 and position < 2:
+                assert (verdict.loser.name, is_blamed(verdict)) == ("ab"[position], True)
+                assert verdict.winner is not verdict.loser
+            else:
+                assert verdict.finding in (Finding.AGREE, Finding.AGREE_IN_PART)
+                assert not any(part.weight for part in verdict.varying)
+
+
+@pytest.mark.parametrize(
+    "lie",
+    [
+        {"": "sum 1000001\n", "a.bin": b"\0\1"},
+        {"": "sum 1000000\n", "a.bin": b"\0\2"},
+        {"": "sum 1000000\n"},
+        {"": "sum 1000000\n", "a.bin": b"\0\1", "b.bin": b""},
+        {"": "sum 1000000\nmore\n", "a.bin": b"\0\1"},
+        {"": "sum  1000000\n", "a.bin": b"\0\1"},
+        {"": "sum 1000000\n", "a.bin": b"\0\1", 0: 1},
+    ],
+)
+def test_any_other_lie_is_outvoted(vote, lie):
+    def honest():
+        return {"": "sum 1000000\n", "a.bin": b"\0\1"}
+
+    assert is_blamed(vote(lambda: lie, honest, honest))
+    assert vote(lambda: lie, honest).finding is Finding.DIFFER
+
+
+def test_a_liar_cannot_excuse_its_number_by_varying_it(vote):
+    dice = random.Random(1)
+
+    def honest():
+        return f"rows 7\nsum 42 after {dice.random()}\n"
+
+    def liar():
+        return f"rows 7\nsum {dice.randrange(50, 10**9)} after {dice.random()}\n"
+
+    for programs in ((liar, honest, honest), (honest, liar, honest)):
+        verdict = vote(*programs)
+        assert (verdict.loser.program, is_blamed(verdict)) == (liar, True)
+    for programs in ((liar, honest), (honest, liar)):
+        verdict = vote(*programs)
+        assert (verdict.finding, verdict.winner) == (Finding.DIFFER, None)
+
+
+def test_a_seller_that_lies_only_once_is_outvoted(vote):
+    sums = iter(["sum 43", *["sum 42"] * 9])
+    assert is_blamed(vote(lambda: next(sums), lambda: "sum 42", lambda: "sum 42"))
+
+
+def test_two_machines_of_one_owner_are_no_majority(vote):
+    twins = [Machine(lambda: "sum 43", owner="mallory") for _ in range(2)]
+    assert vote(twins[0], lambda: "sum 42", twins[1]).finding is Finding.DIFFER
+
+
+def test_varying_parts_are_named_and_need_no_third_seller(vote):
+    ticks = count(10)
+
+    def program():
+        now = next(ticks)
+        log = f"sum 42\nrows 7\ndone at 2027-01-04 12:00:{now}\n"
+        return {"": log, f"runs/2027-01-04_{now}/loss.csv": "1,0.5\n"}
+
+    verdict = vote(program, program, spare := Machine(program))
+    assert (verdict.finding, spare.runs) == (Finding.AGREE_IN_PART, 0)
+    assert [x.name[:13] for x in verdict.varying] == ["line 3 of sta", "the name of r"]
+
+
+def test_an_unseeded_generator_blames_nobody(vote):
+    dice = random.Random(2)
+    programs = {
+        lambda: f"{dice.random()}\n": {Finding.UNCHECKED},
+        lambda: {"w.bin": b"\0" + dice.randbytes(900), "": "rows 7"}: {Finding.UNCHECKED},
+        lambda: f"rows 7, first {dice.random()}": {Finding.AGREE_IN_PART},
+        lambda: f"die {dice.randint(1, 6)}": {Finding.AGREE, Finding.UNCHECKED},
+    }
+    for program, findings in programs.items():
+        assert {vote(program, program, program).finding for _ in range(20)} <= findings
+
+
+@pytest.mark.parametrize(
+    "text", ["took {}", "5 passed in {}s", "{} ms", '{{"train_time": {}}}', "n,seconds\n1,{}"]
+)
+def test_a_steady_timing_of_a_slower_machine_blames_nobody(vote, text):
+    slow, fast = (lambda: text.format(3)), (lambda: text.format(2))
+    assert vote(slow, fast).finding is Finding.AGREE_IN_PART
+    verdict = vote(slow, fast, fast)
+    assert (verdict.winner.program, verdict.loser) == (fast, None)
+
+
+@pytest.mark.parametrize(
+    ("conditions", "excuse"),
+    [
+        ({"cores": 8}, "cores"),
+        ({"processor": b"other"}, "processors"),
+        ({"programs": b"other"}, "versions"),
+        ({"programs": b""}, "which programs"),
+        ({"has_grants": True}, "network"),
+        ({"was_disturbed": True}, "disturbed"),
+    ],
+)
+def test_unequal_conditions_lose_the_vote_without_blame(vote, conditions, excuse):
+    verdict = vote(Machine(lambda: "sum 43", **conditions), lambda: "sum 42", lambda: "sum 42")
+    assert (verdict.finding, verdict.loser.name) == (Finding.OUTVOTED, "a")
+    assert excuse in verdict.excuse
+
+
+def test_a_rounding_residue_and_a_passing_failure_blame_nobody(vote):
+    verdict = vote(lambda: "residue 3e-17", *[lambda: "residue 1e-17"] * 2)
+    assert "slight" in verdict.excuse
+    codes = iter([1, *[0] * 9])
+    verdict = vote(lambda: {0: next(codes), "": "7"}, *[lambda: "7"] * 2)
+    assert "disturbed" in verdict.excuse
+
+
+def test_a_long_command_is_repeated_once_and_an_agreement_never(vote):
+    machines = [Machine(lambda x=x: f"sum {x}", run_ms=60_000) for x in (43, 42, 42)]
+    assert is_blamed(vote(*machines))
+    assert [machine.runs for machine in machines] == [2, 2, 2]
+    machines = [Machine(lambda: "sum 42") for _ in range(3)]
+    assert vote(*machines).finding is Finding.AGREE
+    assert [machine.runs for machine in machines] == [1, 1, 0]
+
+
+def test_a_witness_that_fails_is_replaced_or_named(vote):
+    assert vote(lambda: "7", lambda: None, lambda: "7").finding is Finding.AGREE
+    assert vote(lambda: None, lambda: None, lambda: "7", lambda: "7").finding is Finding.UNCHECKED
+    verdict = vote(lambda: "7", lambda: None)
+    assert (verdict.finding, verdict.obstacle) == (Finding.UNCHECKED, "it cannot be reached")
+    once = iter(["sum 42", None])
+    assert "repeat" in vote(lambda: "sum 43", lambda: next(once), lambda: "sum 42").excuse
