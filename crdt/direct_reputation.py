@@ -7,10 +7,15 @@ summary replaces its earlier ones, so the scores do not depend on the order in w
 Nobody can verify a summary. So the mass that a buyer (a rater) gives a seller is limited by its
 allowance, which is linear in the credits that it holds. Neither more keys nor payments among them
 raise the sum of an owner's allowances. See docs/adr/0100-listings-and-ratings.md.
+
+A score is worth at most a quarter of the price, but a loss can outweigh any price. So other buyers'
+complaints add much to the loss only if several agree. For that, each rater has a voice: linear in
+its credits too, but at most that of one witness, however rich it is.
 """
 
-from collections.abc import Iterable, Mapping
-from typing import Annotated
+from collections import Counter
+from collections.abc import Collection, Iterable, Mapping
+from typing import Annotated, NamedTuple
 
 import msgspec
 
@@ -29,6 +34,18 @@ COUNTED_CALLS_MAX = 16
 """A tally weighs as much as this many calls at most, so a long record cannot hide wrong work."""
 OWN_ALLOWANCE, SHARED_ALLOWANCE = COUNTED_CALLS_MAX * PPM, 4 * PPM
 """The most mass that a seller gets from a node's own experience, and from all others together."""
+WITNESSES_MAX = 16
+"""A rater with one part in so many of the raters' credits has the full voice of a witness."""
+_LONE_LOSS_PPM = 1_500
+"""The loss for one witness: 3 % of the price. It decides an equal auction, and stays within a
+quarter of the price together with the praise that the witness withdraws."""
+_CONFIRMED_LOSS_PPM, _HEARD_LOSS_PPM_MAX = 200_000, 600_000
+"""The loss for each witness that confirms a complaint, and the most for all."""
+_UNCONFIRMED_WRONG, _UNCONFIRMED_FAILURES = PPM, 2 * PPM
+"""The witnesses whose word is not yet confirmed. Honest sellers fail now and then, and those
+failures must not confirm a false report."""
+_OWN_WITNESSES = 3 * PPM
+"""A node's own check counts as much as so many witnesses."""
 
 
 class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
@@ -61,9 +78,11 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
 
     def weigh(self, allowance: int) -> Masses:
         """The tally's masses, scaled down to `allowance`. A unit of good mass takes a delivered
-        call and a paid credit, so trivial calls earn little."""
+        call and a paid credit, so trivial calls earn little. A buyer that has caught one wrong
+        result cannot vouch for those that it did not check, so it gives no good mass."""
         calls = max(self.delivered + self.failed, COUNTED_CALLS_MAX)
-        good = min(PPM * self.delivered * COUNTED_CALLS_MAX // calls, self.paid)
+        earned = min(PPM * self.delivered * COUNTED_CALLS_MAX // calls, self.paid)
+        good = 0 if self.wrong else earned
         bad = BAD_POOR * self.failed * COUNTED_CALLS_MAX // calls + BAD_OFFENCE * self.wrong
         divisor = max(good + bad, allowance, 1)
         return Masses(good * allowance // divisor, bad * allowance // divisor)
@@ -73,6 +92,16 @@ class WorkSummary(msgspec.Struct, frozen=True):
     """A buyer's tallies of the sellers that it has used last, one for each."""
 
     tallies: Annotated[tuple[WorkTally, ...], msgspec.Meta(max_length=TALLIES_MAX)]
+
+
+class Verdict(NamedTuple):
+    """One node's judgement of a seller, from its own tally and those of other buyers."""
+
+    masses: Masses = Masses()
+    loss_ppm: int = 0
+    """The share of runs that an auction expects to be lost, late or wrong."""
+    witnesses_ppm: int = 0
+    """The voices of the buyers that report wrong work, in millionths of a witness."""
 
 
 def decode_summary(data: bytes) -> WorkSummary:
@@ -85,7 +114,7 @@ def decode_summary(data: bytes) -> WorkSummary:
 
 
 def compute_loss_ppm(masses: Masses) -> int:
-    """The share of a seller's runs that it has lost. A short record counts as mostly good."""
+    """The bad share of masses. A short record counts as mostly good. Auctions use `Verdict`."""
     return PPM * masses.bad // (masses.good + masses.bad + PRIOR)
 
 
@@ -110,3 +139,59 @@ def compute_masses(
                     before.good + contribution.good, before.bad + contribution.bad
                 )
     return masses
+
+
+def share_voices(credits: Mapping[bytes, int]) -> dict[bytes, int]:
+    """Each rater's voice, in millionths of a witness.
+
+    A founder may hold nearly all credits, and must not silence the others. So the richest rater
+    counts at most as much as the rest together. Voices are still measured against a tenth of all
+    credits, so that keys with next to nothing have none.
+    """
+    total = sum(credits.values())
+    rest = total - max(credits.values(), default=0)
+    counted = max(1, total // 10, min(total, 2 * rest))
+    return {
+        rater: min(PPM, PPM * WITNESSES_MAX * balance // counted)
+        for rater, balance in credits.items()
+    }
+
+
+def judge_sellers(
+    summaries: Mapping[bytes, Collection[WorkTally]],
+    credits: Mapping[bytes, int],
+    me: bytes,
+    now_ms: int,
+) -> dict[bytes, Verdict]:
+    """The verdicts of the node `me`. `credits` has those of each rater, and of `me`."""
+    allowances = share_allowances(credits, me)
+    voices = share_voices(credits)
+    wrong, failed = Counter[bytes](), Counter[bytes]()
+    for rater, tallies in summaries.items():
+        for tally in tallies:
+            if (tally.wrong or tally.failed) and rater not in (me, tally.seller):
+                delivered, failures, wrongs, _ = tally.decay(now_ms).counts
+                wrong[tally.seller] += voices[rater] if wrongs else 0
+                failed[tally.seller] += voices[rater] * failures // (delivered + failures + 1)
+    own = {tally.seller: tally.decay(now_ms) for tally in summaries.get(me, ())}
+    verdicts = {}
+    for seller, masses in compute_masses(summaries, allowances, now_ms).items():
+        mine = own.get(seller) or WorkTally(seller, now_ms)
+        own_loss = PPM * mine.weigh(OWN_ALLOWANCE).bad // (masses.good + masses.bad + PRIOR)
+        heard_failures = min(
+            compute_loss_ppm(masses) - own_loss,
+            _weigh_witnesses(failed[seller], _UNCONFIRMED_FAILURES),
+        )
+        # Deliveries do not dilute wrong work, since a buyer that never checks takes lies for good.
+        heard_wrong = _weigh_witnesses(wrong[seller], _UNCONFIRMED_WRONG)
+        loss_ppm = min(PPM, own_loss + max(heard_failures, heard_wrong))
+        witnesses_ppm = wrong[seller] + (_OWN_WITNESSES if mine.wrong else 0)
+        verdicts[seller] = Verdict(masses, loss_ppm, witnesses_ppm)
+    return verdicts
+
+
+def _weigh_witnesses(witnesses_ppm: int, unconfirmed_ppm: int) -> int:
+    """The loss that so many witnesses justify."""
+    confirming_ppm = max(0, witnesses_ppm - unconfirmed_ppm)
+    loss_ppm = (_LONE_LOSS_PPM * witnesses_ppm + _CONFIRMED_LOSS_PPM * confirming_ppm) // PPM
+    return min(_HEARD_LOSS_PPM_MAX, loss_ppm)

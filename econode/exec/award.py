@@ -36,7 +36,7 @@ class Offer(NamedTuple):
     """A seller's bid, with what the buyer knows of that seller.
 
     `rate` is in credits for a second on one core, and `cores` are those that the work would get.
-    `reputation` is its score, and `loss` the share of its runs that it has lost; both from 0 to 1.
+    `reputation` is its score, and `loss` its share of lost, late or wrong runs; both from 0 to 1.
     """
 
     rate: float

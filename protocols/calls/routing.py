@@ -57,7 +57,7 @@ class SellerRecord:
     score_ppm: int = 0
     """The seller's reputation for direct work."""
     loss_ppm: int = 0
-    """The share of its runs that it has lost, or begun late."""
+    """The share of its runs that are expected to be lost, late or wrong."""
 
     def note_quote(self, quote: Quote, now_ms: int) -> None:
         self.quote = quote

@@ -12,8 +12,8 @@ from math import inf
 from statistics import fmean
 from typing import Literal, NamedTuple
 
-from crdt.direct_reputation import WorkTally, compute_loss_ppm, compute_masses, share_allowances
-from crdt.reputation import PPM, Masses
+from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
+from crdt.reputation import PPM
 from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
 from econode.exec import award
 from econode.exec.award import Demand, Offer
@@ -108,7 +108,8 @@ class World:
         self._sizes: dict[int, float] = {}
         self._known = defaultdict[bytes, set[int]](set)
         self._tallies = defaultdict[bytes, dict[bytes, WorkTally]](dict)
-        self._masses: dict[bytes, tuple[float, dict[bytes, Masses]]] = {}
+        self._credits = dict.fromkeys(BUYERS, 1_000)
+        self._verdicts: dict[bytes, tuple[float, dict[bytes, Verdict]]] = {}
         for machine in self._machines:
             machine.on_start = self._on_start
             machine.on_end = self._on_end
@@ -183,29 +184,33 @@ class World:
         if queue.count_free()[1] < request.cores and not is_lying:
             bid = bidding.make_bid(queue, request.buyer, rate, self._now)
             wait_s = find_wait_s(bid, request.cores, self._bids(request))
-        masses = self._read_masses(request.buyer).get(bytes([seller]), Masses())
+        verdict = self._read_verdicts(request.buyer).get(bytes([seller]), Verdict())
         return Offer(
             rate / 1_000,
             wait_s,
             request.cores,
             self._speeds[request.buyer].get(str(seller), 1.0),
-            reputation=masses.score_ppm() / PPM,
-            loss=compute_loss_ppm(masses) / PPM,
+            reputation=verdict.masses.score_ppm() / PPM,
+            loss=verdict.loss_ppm / PPM,
         )
 
-    def _read_masses(self, buyer: bytes) -> dict[bytes, Masses]:
+    def _read_verdicts(self, buyer: bytes) -> dict[bytes, Verdict]:
         """The ratings, which gossip renews once an hour."""
-        read_at, masses = self._masses.get(buyer, (-inf, {}))
+        read_at, verdicts = self._verdicts.get(buyer, (-inf, {}))
         if self._rules.has_reputation and self._now > read_at + HOUR_S:
-            summaries = {rater: tallies.values() for rater, tallies in self._tallies.items()}
-            allowances = share_allowances(dict.fromkeys(BUYERS, 1), buyer)
-            masses = compute_masses(summaries, allowances, round(1_000 * self._now))
-            self._masses[buyer] = self._now, masses
-        return masses
+            verdicts = self._judge_sellers(buyer)
+            self._verdicts[buyer] = self._now, verdicts
+        return verdicts
+
+    def _judge_sellers(self, buyer: bytes) -> dict[bytes, Verdict]:
+        summaries = {rater: tallies.values() for rater, tallies in self._tallies.items()}
+        return judge_sellers(summaries, self._credits, buyer, round(1_000 * self._now))
 
     def _rate(self, buyer: bytes, seller: int, is_delivered: bool, credits: float = 0) -> None:
         counts = int(is_delivered), int(not is_delivered), 0, round(PPM * credits)
-        tally = WorkTally(bytes([seller]), round(1_000 * self._now), *counts)
+        self._add_tally(buyer, WorkTally(bytes([seller]), round(1_000 * self._now), *counts))
+
+    def _add_tally(self, buyer: bytes, tally: WorkTally) -> None:
         earlier = self._tallies[buyer].get(tally.seller)
         self._tallies[buyer][tally.seller] = earlier.add(tally) if earlier else tally
 
