@@ -226,6 +226,7 @@ bench: setup ## Measure; ARGS="limits"
 sim-queues: setup ## Simulate 10,000 weeks of a seller's queue, the market for commands, and 10,000 sweeps
 	$(BIN)/python -m devnet.sim.queues.weeks 10000
 	$(BIN)/python -m devnet.sim.queues.figures 20
+	$(BIN)/python -m devnet.sim.queues.liars 20
 	$(BIN)/python -m devnet.sim.queues.sweeps 10000
 
 .PHONY: sim-queues

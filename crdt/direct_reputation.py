@@ -36,9 +36,9 @@ OWN_ALLOWANCE, SHARED_ALLOWANCE = COUNTED_CALLS_MAX * PPM, 4 * PPM
 """The most mass that a seller gets from a node's own experience, and from all others together."""
 WITNESSES_MAX = 16
 """A rater with one part in so many of the raters' credits has the full voice of a witness."""
-_LONE_LOSS_PPM = 1_500
-"""The loss for one witness: 3 % of the price. It decides an equal auction, and stays within a
-quarter of the price together with the praise that the witness withdraws."""
+_LONE_LOSS_PPM_MIN, _LONE_LOSS_PPM_MAX, _WHOLE_SCORE_AS_LOSS_PPM = 1_500, 9_750, 11_000
+"""One witness may cost a seller a quarter of its price in all. As a loss, that is the maximum here.
+A rich witness takes most of it through the score, which leaves the minimum: 3 % of the price."""
 _CONFIRMED_LOSS_PPM, _HEARD_LOSS_PPM_MAX = 200_000, 600_000
 """The loss for each witness that confirms a complaint, and the most for all."""
 _UNCONFIRMED_WRONG, _UNCONFIRMED_FAILURES = PPM, 2 * PPM
@@ -178,20 +178,21 @@ def judge_sellers(
     for seller, masses in compute_masses(summaries, allowances, now_ms).items():
         mine = own.get(seller) or WorkTally(seller, now_ms)
         own_loss = PPM * mine.weigh(OWN_ALLOWANCE).bad // (masses.good + masses.bad + PRIOR)
-        heard_failures = min(
-            compute_loss_ppm(masses) - own_loss,
-            _weigh_witnesses(failed[seller], _UNCONFIRMED_FAILURES),
-        )
+        heard_share = compute_loss_ppm(masses) - own_loss
+        failures_max = _weigh_witnesses(failed[seller], _UNCONFIRMED_FAILURES, heard_share)
         # Deliveries do not dilute wrong work, since a buyer that never checks takes lies for good.
-        heard_wrong = _weigh_witnesses(wrong[seller], _UNCONFIRMED_WRONG)
-        loss_ppm = min(PPM, own_loss + max(heard_failures, heard_wrong))
+        heard_wrong = _weigh_witnesses(wrong[seller], _UNCONFIRMED_WRONG, heard_share)
+        loss_ppm = min(PPM, own_loss + max(min(heard_share, failures_max), heard_wrong))
         witnesses_ppm = wrong[seller] + (_OWN_WITNESSES if mine.wrong else 0)
         verdicts[seller] = Verdict(masses, loss_ppm, witnesses_ppm)
     return verdicts
 
 
-def _weigh_witnesses(witnesses_ppm: int, unconfirmed_ppm: int) -> int:
-    """The loss that so many witnesses justify."""
+def _weigh_witnesses(witnesses_ppm: int, unconfirmed_ppm: int, heard_share_ppm: int) -> int:
+    """The loss that so many witnesses justify. Other buyers' complaints have already taken
+    `heard_share_ppm` from the score."""
+    in_score_ppm = _WHOLE_SCORE_AS_LOSS_PPM * heard_share_ppm // PPM
+    lone_ppm = max(_LONE_LOSS_PPM_MIN, _LONE_LOSS_PPM_MAX - in_score_ppm)
     confirming_ppm = max(0, witnesses_ppm - unconfirmed_ppm)
-    loss_ppm = (_LONE_LOSS_PPM * witnesses_ppm + _CONFIRMED_LOSS_PPM * confirming_ppm) // PPM
+    loss_ppm = (lone_ppm * witnesses_ppm + _CONFIRMED_LOSS_PPM * confirming_ppm) // PPM
     return min(_HEARD_LOSS_PPM_MAX, loss_ppm)

@@ -18,6 +18,9 @@ _LEAST_RATE = 0.01
 _UNKNOWN_MARKUP = 0.25
 _LOSS_EXPONENT = 10.0
 """A seller that loses every third run must be about thirty times as attractive otherwise."""
+_UNCONFIRMED_LOSS = 0.01
+"""One buyer's report adds less than this. A checked command ignores so much: a lie cannot harm it,
+and only checks can confirm the report."""
 _URGENT_WAIT_WEIGHT = 8
 _MOVE_GAIN = 1.5
 _SPEED_SECONDS_MIN = 10.0
@@ -30,6 +33,7 @@ class Demand(NamedTuple):
     core_s: float = 3_600.0
     cores: float = 4.0
     is_urgent: bool = False
+    is_checked: bool = False
 
 
 class Offer(NamedTuple):
@@ -65,7 +69,8 @@ def compute_score(offer: Offer, demand: Demand) -> float:
     finish_s = _IMPATIENCE_SECONDS + offer.upload_s + wait_s + run_s
     markup = 1 + _UNKNOWN_MARKUP * (1 - offer.reputation)
     cost = markup * (offer.rate + _LEAST_RATE) / offer.speed
-    return finish_s * math.sqrt(cost) * math.exp(_LOSS_EXPONENT * offer.loss)
+    loss = max(0.0, offer.loss - _UNCONFIRMED_LOSS) if demand.is_checked else offer.loss
+    return finish_s * math.sqrt(cost) * math.exp(_LOSS_EXPONENT * loss)
 
 
 def explain_win(winner: Offer, rival: Offer, demand: Demand) -> str:

@@ -8,11 +8,12 @@ import trio
 from crdt.direct_reputation import (
     SUMMARY_ADDRESS,
     TALLIES_MAX,
+    Verdict,
     WorkTally,
-    compute_masses,
     decode_summary,
-    share_allowances,
+    judge_sellers,
 )
+from crdt.directory import Touched
 from crdt.reputation import Masses
 from identity.errors import InvalidBytes
 from node.machine.clock import read_clock_ms
@@ -29,8 +30,16 @@ class DirectScores:
 
     def __init__(self, node: NodeContext) -> None:
         self._node = node
-        self._masses: dict[bytes, Masses] = {}
+        self._verdicts: dict[bytes, Verdict] = {}
         self._computed_at = float("-inf")
+
+    async def load(self) -> None:
+        self._node.logs.add_listener(self._on_log_changed)
+
+    def _on_log_changed(self, touched: Touched) -> None:
+        """A new summary may report wrong work, which must count in the next auction."""
+        if SUMMARY_ADDRESS in touched.data:
+            self._computed_at = float("-inf")
 
     @cached_property
     def own_tallies(self) -> dict[bytes, WorkTally]:
@@ -45,22 +54,31 @@ class DirectScores:
             previous.add(outcome) if previous else outcome,
             TALLIES_MAX,
         )
+        if outcome.wrong:
+            self._computed_at = float("-inf")
+
+    def read_verdict(self, seller: bytes) -> Verdict:
+        return self._list_verdicts(_CACHE_SECONDS).get(seller, Verdict())
 
     def list_masses(self, age_s_max: float = _CACHE_SECONDS) -> dict[bytes, Masses]:
         """Each seller's weighted rating totals (masses), recomputed if older than `age_s_max`."""
-        if trio.current_time() >= self._computed_at + age_s_max:
-            self._masses = self._compute()
-            self._computed_at = trio.current_time()
-        return self._masses
+        verdicts = self._list_verdicts(age_s_max)
+        return {seller: verdict.masses for seller, verdict in verdicts.items()}
 
-    def _compute(self) -> dict[bytes, Masses]:
+    def _list_verdicts(self, age_s_max: float) -> dict[bytes, Verdict]:
+        if trio.current_time() >= self._computed_at + age_s_max:
+            self._verdicts = self._compute()
+            self._computed_at = trio.current_time()
+        return self._verdicts
+
+    def _compute(self) -> dict[bytes, Verdict]:
         me = self._node.key.public
         authors = filter(self._is_rater, self._node.logs.directory.get_authors())
         raters = nlargest(RATERS_MAX, authors, key=self._count_credits)
         summaries = {rater: self._read(rater) for rater in raters}
         summaries[me] = tuple(self.own_tallies.values())
         credits = {rater: self._count_credits(rater) for rater in summaries}
-        return compute_masses(summaries, share_allowances(credits, me), read_clock_ms())
+        return judge_sellers(summaries, credits, me, read_clock_ms())
 
     def _is_rater(self, account: bytes) -> bool:
         directory = self._node.logs.directory

@@ -4,15 +4,17 @@
 In order, it
 
 1. takes inputs from a machine that has been unreachable for long, if they may be repeated;
-2. withdraws the waiting inputs of a machine that has a fault, or on which nothing succeeds;
+2. withdraws the waiting inputs of a machine that has a fault, on which nothing succeeds, or whose
+   seller is distrusted for wrong work;
 3. deals the unplaced inputs;
 4. moves waiting inputs to a machine that is idle.
 """
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from crdt.reputation import PPM
 from econode.formats.commands.queue_messages import (
     FAILURES_MAX,
     MEMBERS_AT_ONCE,
@@ -33,6 +35,27 @@ ATTENDED_UNREACHABLE_SECONDS_MIN = 20
 REST_SECONDS = 20
 _UNDELIVERED_PER_SLOT = 8
 UNREACHABLE = "it cannot be reached"
+DISTRUSTED = "it has returned wrong results"
+FULL_TRUST = 100
+_TRUST_AT_ONE_WITNESS = 80
+
+
+def compute_trust(witnesses_ppm: int) -> int:
+    """The percentage of its usual share that a seller gets, if so many witnesses report wrong work.
+
+    One witness may lie, so it costs only a fifth. With two the seller is distrusted: it has 0, and
+    gets inputs only if no better seller takes them.
+    """
+    if witnesses_ppm <= PPM:
+        return FULL_TRUST - (FULL_TRUST - _TRUST_AT_ONE_WITNESS) * witnesses_ppm // PPM
+    return max(0, _TRUST_AT_ONE_WITNESS * (2 * PPM - witnesses_ppm) // PPM)
+
+
+def deal_by_trust(count: int, sizes: Sequence[int], trusts: Sequence[int]) -> list[int]:
+    """The place of each input, in proportion to size and trust. If all are distrusted, by size."""
+    trusts = trusts if any(trusts) else [FULL_TRUST] * len(trusts)
+    weights = [max(1, size) * trust for size, trust in zip(sizes, trusts, strict=True)]
+    return deal(count, weights, [count if weight else 0 for weight in weights])
 
 
 @dataclass
@@ -57,6 +80,8 @@ class View:
     """The time for which inputs have run there since the last one ended."""
     takes_none_until_s: float = 0.0
     gives_none_until_s: float = 0.0
+    trust: int = FULL_TRUST
+    """See `compute_trust`."""
 
 
 class Placement:
@@ -75,6 +100,7 @@ class Placement:
             self._leave_if_unreachable(array)
             self._end_if_unneeded(array)
             self._leave_if_bad(array)
+            self._leave_if_distrusted(array)
         if self._sweep.is_attended:
             self._deal_as_room_comes()
         else:
@@ -105,8 +131,25 @@ class Placement:
         others = (array for array in self._sweep.arrays if array is not source)
         return [array for array in others if self._can_take(array) and self._is_sound(array)]
 
+    def _is_better_seller(self, array: Array) -> bool:
+        """Whether a seller can stand in for a distrusted one, now or after a brief absence."""
+        view = self._views[array]
+        is_due = not view.is_reachable and view.unreachable_s < REST_SECONDS
+        has_slots = array.slots > 0 or not self._sweep.is_attended
+        is_fit = array.seller != HOME and view.trust > 0 and has_slots and self._is_sound(array)
+        return is_fit and (is_due or self._can_take(array))
+
+    def _is_passed_over(self, array: Array, index: int | None = None) -> bool:
+        """Whether a distrusted seller must leave an input, or any new one, to better sellers."""
+        sweep = self._sweep
+        if self._views[array].trust:
+            return False
+        better = filter(self._is_better_seller, sweep.arrays)
+        return sweep.is_expecting or any(index is None or sweep.may_run(index, x) for x in better)
+
     def is_idle(self, array: Array) -> bool:
-        return self._can_take(array) and self._is_sound(array) and self._count_idle_slots(array) > 0
+        is_wanted = self._is_sound(array) and not self._is_passed_over(array)
+        return self._can_take(array) and is_wanted and self._count_idle_slots(array) > 0
 
     def _count_idle_slots(self, array: Array) -> int:
         """The inputs that could start there now."""
@@ -181,12 +224,24 @@ class Placement:
             array.target = ANYWHERE
             array.remark = view.reason if view.pause is Pause.FAULT else describe_failing(array)
 
+    def _leave_if_distrusted(self, array: Array) -> None:
+        sweep = self._sweep
+        if self._views[array].trust or not self._may_give(array):
+            return
+        heirs = filter(self._is_better_seller, self._list_heirs(array))
+        movable = sorted({x for heir in heirs for x in self._list_movable(array, heir)})
+        if count := min(len(movable), MEMBERS_AT_ONCE, max(0, WAITING_MAX - sweep.withdrawals)):
+            array.leaving = movable[-count:]
+            array.target = ANYWHERE
+            array.remark = DISTRUSTED
+
     # --- dealing ----------------------------------------------------------------------------------
 
     def _list_takers(self, index: int) -> list[Array]:
         """The places for an input: the sound ones, or all if it has no sound one left."""
         allowed = [x for x in self._sweep.arrays if x.takes_more and self._sweep.may_run(index, x)]
-        return list(filter(self._can_take, list(filter(self._is_sound, allowed)) or allowed))
+        takers = filter(self._can_take, list(filter(self._is_sound, allowed)) or allowed)
+        return [array for array in takers if not self._is_passed_over(array, index)]
 
     def _deal_at_once(self) -> None:
         """Keep no input of a detached sweep at the buyer, who may switch off at any time."""
@@ -201,8 +256,8 @@ class Placement:
             by_takers[tuple(self._list_takers(index))].append(index)
         sweep.unplaced = by_takers.pop((), [])
         for takers, inputs in by_takers.items():
-            weights = [max(1, self._views[array].cores) for array in takers]
-            places = deal(len(inputs), weights, [len(inputs)] * len(takers))
+            views = [self._views[array] for array in takers]
+            places = deal_by_trust(len(inputs), [x.cores for x in views], [x.trust for x in views])
             for place, array in enumerate(takers):
                 sweep.assign(
                     array, [x for x, at in zip(inputs, places, strict=True) if at == place]
@@ -210,8 +265,9 @@ class Placement:
 
     def _deal_as_room_comes(self) -> None:
         """Fill the idle slots first. Only then give queues the inputs that they will need next."""
+        by_trust = sorted(self._sweep.arrays, key=lambda array: -self._views[array].trust)
         for count_room in (self._count_idle_slots, self._count_queue_room):
-            for array in filter(self._can_take, self._sweep.arrays):
+            for array in filter(self._can_take, by_trust):
                 undelivered_max = _UNDELIVERED_PER_SLOT * array.slots
                 room = min(count_room(array), undelivered_max - len(array.undelivered))
                 if room > 0:
@@ -221,7 +277,7 @@ class Placement:
         """A seller gets a second input for each slot once its first have succeeded."""
         if array.is_direct:
             return 0
-        backlog = min(array.slots, array.successes)
+        backlog = min(array.slots, array.successes) * self._views[array].trust // FULL_TRUST
         return array.slots + backlog - len(array.inputs) + len(array.undelivered)
 
     def _draw(self, array: Array, count: int) -> list[int]:
@@ -247,6 +303,8 @@ class Placement:
         view = self._views[array]
         if self._now_s < view.takes_none_until_s or self._sweep.list_unfinished(array):
             return False
+        if self._is_passed_over(array):
+            return False
         view.takes_none_until_s = self._now_s + PAUSE_SECONDS
         return True
 
@@ -257,7 +315,7 @@ class Placement:
         sweep = self._sweep
         if not self._can_take(target) or self._now_s < self._views[target].takes_none_until_s:
             return
-        if self.has_only_failed(target):
+        if self.has_only_failed(target) or self._is_passed_over(target):
             return
         # A seller remembers each withdrawn run, and has room for only so many.
         moves_left = WAITING_MAX - sweep.withdrawals

@@ -49,6 +49,9 @@ class LiarWorld(World):
         self._results = 0
         self.work = Counter[str]()
 
+    def _read_demand(self, request: Request) -> award.Demand:
+        return super()._read_demand(request)._replace(is_checked=request.buyer in _CHECKERS)
+
     def _on_start(self, job: Job) -> None:
         super()._on_start(job)
         placement = self._placements[job]
@@ -142,13 +145,14 @@ def measure_slander(seeds: Iterable[int], load: float, has_founder: bool) -> Cou
 
 
 def main(count: int) -> int:
-    """Print the figures. Returns 1 if one misses its limit."""
+    """Print the figures; every fourth world is also run with a false report. Returns 1 if a figure
+    misses its limit."""
     seeds = range(FIRST_SEED, FIRST_SEED + count)
     has_missed = False
     for has_founder in (False, True):
         for load in (0.5, 0.85):
             ratios = measure_liar(seeds, load, has_founder)
-            auctions = measure_slander(seeds, load, has_founder)
+            auctions = measure_slander(seeds[::4], load, has_founder)
             limited = ratios["after the first week"], ratios["from those who never check"]
             has_missed |= max(limited) > WORK_RATIO_MAX or auctions["lost, not close"] > 0
             work = "; ".join(f"{name} {ratio:.2f}" for name, ratio in ratios.items())

@@ -12,7 +12,6 @@ from dataclasses import dataclass, field
 import trio
 from msgspec import UNSET
 
-from crdt.direct_reputation import compute_loss_ppm
 from econode.text.json_text import can_be_seen
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
@@ -147,15 +146,21 @@ class QuoteCollector:
                     del records[seller]
         for seller in chosen:
             records.setdefault(seller, SellerRecord(seller))
-            for rater in self._raters:
-                masses = rater.read_masses(seller)
-                records[seller].score_ppm = masses.score_ppm()
-                records[seller].loss_ppm = compute_loss_ppm(masses)
         market.invited = [*chosen, *barred]
+        self.update_scores(market)
         market.waiting = set(chosen)
         market.asked_at = trio.current_time()
         market.is_asking = market.is_deciding = True
         self._dial()
+
+    def update_scores(self, market: Market) -> None:
+        """Renew the reputation in the records. Call this before a choice: quotes can be older
+        than a report of wrong work."""
+        for rater in self._raters:
+            for seller in market.invited:
+                verdict = rater.read_verdict(seller)
+                market.records[seller].score_ppm = verdict.masses.score_ppm()
+                market.records[seller].loss_ppm = verdict.loss_ppm
 
     def allows(self, seller: bytes) -> bool:
         """Whether the seller is another node that may sell, and that the settings allow."""

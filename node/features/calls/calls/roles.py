@@ -2,7 +2,7 @@
 
 from abc import ABC, abstractmethod
 
-from crdt.reputation import Masses
+from crdt.direct_reputation import Verdict
 from protocols.calls.messages import Quote
 
 
@@ -24,7 +24,7 @@ class Rater(ABC):
     def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None: ...
 
     @abstractmethod
-    def read_masses(self, seller: bytes) -> Masses: ...
+    def read_verdict(self, seller: bytes) -> Verdict: ...
 
 
 class InviterBook(ABC):

@@ -159,6 +159,7 @@ class SellerFinder:
         market = search.market
         if trio.current_time() - market.asked_at > FRESH_SECONDS:
             self.request_quotes(market)
+        self._collector.update_scores(market)
         while (choice := self._choose(search)) is None:
             with trio.move_on_after(_WAIT_SECONDS):
                 await market.lot.park()

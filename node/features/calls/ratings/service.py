@@ -1,11 +1,13 @@
 """Counts the outcomes of this buyer's direct calls, and publishes their summary in its own log."""
 
+from collections import deque
+from math import inf
+
 import trio
 
-from crdt.direct_reputation import SUMMARY_ADDRESS, WorkSummary, WorkTally
+from crdt.direct_reputation import SUMMARY_ADDRESS, Verdict, WorkSummary, WorkTally
 from crdt.items import Data
 from crdt.replica import ReplicaFull
-from crdt.reputation import Masses
 from identity import schema
 from node.features.calls.calls.roles import Rater
 from node.machine.clock import read_clock_ms
@@ -16,6 +18,8 @@ from node.services.direct_scores import DirectScores
 
 PAUSE_SECONDS, URGENT_PAUSE_SECONDS = 3_600.0, 300.0
 """The least time between two summaries, and the least before one that reports bad work."""
+PROMPT_SUMMARIES = 16
+"""A seller's first wrong result is published without a pause, so often in URGENT_PAUSE_SECONDS."""
 _SHUTDOWN_TIMEOUT_SECONDS = 0.5
 _UNPUBLISHED = "this node's ratings of sellers are not published"
 
@@ -29,14 +33,20 @@ class Ratings(Rater):
         self._scores = node.services[DirectScores]
         self._changed = trio.Event()
         self._urgent = trio.Event()
+        self._first_wrong = trio.Event()
+        self._prompt_times = deque([-inf] * PROMPT_SUMMARIES, maxlen=PROMPT_SUMMARIES)
         self._warning = ""
 
-    def read_masses(self, seller: bytes) -> Masses:
-        return self._scores.list_masses().get(seller, Masses())
+    def read_verdict(self, seller: bytes) -> Verdict:
+        return self._scores.read_verdict(seller)
 
     def note_wrong(self, seller: bytes) -> None:
-        """Count a result of the seller that a check has outvoted."""
-        self._scores.add(WorkTally(seller, read_clock_ms(), wrong=1))
+        """Count a result of the seller that a check has outvoted. The first is published at once."""
+        now_ms = read_clock_ms()
+        previous = self._scores.own_tallies.get(seller)
+        if previous is None or not previous.decay(now_ms).wrong:
+            self._first_wrong.set()
+        self._scores.add(WorkTally(seller, now_ms, wrong=1))
         self._changed.set()
         self._urgent.set()
 
@@ -53,10 +63,18 @@ class Ratings(Rater):
             await self._changed.wait()
             self._changed = trio.Event()
             self._urgent = trio.Event()
+            self._first_wrong = trio.Event()
             await self._publish()
-            await trio.sleep(URGENT_PAUSE_SECONDS)
-            with trio.move_on_after(PAUSE_SECONDS - URGENT_PAUSE_SECONDS):
-                await self._urgent.wait()
+            await self._pause()
+
+    async def _pause(self) -> None:
+        with trio.move_on_after(URGENT_PAUSE_SECONDS):
+            await self._first_wrong.wait()
+            await trio.sleep_until(self._prompt_times[0] + URGENT_PAUSE_SECONDS)
+            self._prompt_times.append(trio.current_time())
+            return
+        with trio.move_on_after(PAUSE_SECONDS - URGENT_PAUSE_SECONDS):
+            await self._urgent.wait()
 
     async def leave(self) -> None:
         if self._changed.is_set():

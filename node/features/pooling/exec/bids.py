@@ -159,6 +159,7 @@ class Bids:
             market, only_seller, trio.current_time() - began
         ):
             await trio.sleep(_POLL_SECONDS)
+        self._buyer.scout.update_scores(market)
         names = self._node.services[Naming].list_shown()
         asked = (seller for seller in market.invited if only_seller in (None, seller))
         experience = self._node.services[Experience]

@@ -40,7 +40,7 @@ from econode.formats.commands.queue_messages import (
 from econode.formats.commands.states import RunState
 from econode.schemas.sweeps import SweepInput
 from node.features.pooling.runs.store import RunStore
-from protocols.runs.placing import REST_SECONDS, UNREACHABLE, Placement, View
+from protocols.runs.placing import FULL_TRUST, REST_SECONDS, UNREACHABLE, Placement, View
 from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord
 
 Ask = Callable[[bytes, messages.Request], Awaitable[messages.Response | None]]
@@ -57,13 +57,19 @@ class Shepherd:
     """Takes one sweep to its end. Call `step` for each array about every second."""
 
     def __init__(
-        self, sweep: SweepRecord, store: RunStore, ask: Ask, read_clock_s: Callable[[], float]
+        self,
+        sweep: SweepRecord,
+        store: RunStore,
+        ask: Ask,
+        read_clock_s: Callable[[], float],
+        read_trust: Callable[[bytes], int] = lambda _: FULL_TRUST,
     ) -> None:
         self.sweep = sweep
         self.views = defaultdict[Array, View](View)
         self._store = store
         self._ask = ask
         self._read_clock_s = read_clock_s
+        self._read_trust = read_trust
         self._gaps_s = defaultdict[Array, list[float]](list)
         self._stepped_at: dict[Array, float] = {}
         self._files_due_at: dict[Array, float] = {}
@@ -72,6 +78,8 @@ class Shepherd:
         self._saved = b""
 
     def look(self) -> Placement:
+        for array in self.sweep.arrays:
+            self.views[array].trust = self._read_trust(array.seller)
         return Placement(self.sweep, self.views, trio.current_time())
 
     async def save(self) -> None:

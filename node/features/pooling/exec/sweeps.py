@@ -1,6 +1,6 @@
 """Stores this account's sweeps, gives each a `Shepherd`, and reports them as jobs."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
@@ -38,6 +38,8 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
+from node.services.direct_scores import DirectScores
+from protocols.runs.placing import FULL_TRUST, compute_trust, deal_by_trust
 from protocols.runs.sweeps import HOME, Array, Ending, SweepRecord
 
 _REPLY_SECONDS = 60.0
@@ -71,11 +73,15 @@ class Sweeps:
             self._pages.setdefault(job, {})[int(number)] = page
 
     def _register(self, sweep: SweepRecord) -> Shepherd:
+        ask = partial(self._ask, sweep.job)
         shepherd = Shepherd(
-            sweep, self._store, partial(self._ask, sweep.job), lambda: read_clock_ms() / 1_000
+            sweep, self._store, ask, lambda: read_clock_ms() / 1_000, self._read_trust
         )
         self._shepherds[sweep.job] = shepherd
         return shepherd
+
+    def _read_trust(self, seller: bytes) -> int:
+        return compute_trust(self._node.services[DirectScores].read_verdict(seller).witnesses_ppm)
 
     def find(self, job: bytes) -> SweepRecord | None:
         return shepherd.sweep if (shepherd := self._shepherds.get(job)) else None
@@ -213,7 +219,7 @@ class Sweeps:
         id_ = job.record.id
         if id_ not in self._shepherds:
             self._forget_old()
-            shepherd = self._register(_make_record(id_, plan))
+            shepherd = self._register(_make_record(id_, plan, self._read_trust))
             self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
             job.record.is_detached = True
             job.run_state = RunState.QUEUED
@@ -348,7 +354,7 @@ def _explain_failures(sweep: SweepRecord) -> str:
     return replace_unprintable(sweep.reason) or hint
 
 
-def _make_record(job: bytes, plan: SweepPlan) -> SweepRecord:
+def _make_record(job: bytes, plan: SweepPlan, read_trust: Callable[[bytes], int]) -> SweepRecord:
     arrays = {
         x.seller: Array(read_peer_id(x.seller, "seller"), x.sale, x.manifests) for x in plan.arrays
     }
@@ -372,6 +378,20 @@ def _make_record(job: bytes, plan: SweepPlan) -> SweepRecord:
         pinned={index for index, given in enumerate(plan.inputs) if not given.may_move},
         may_repeat=plan.may_retry,
     )
-    for seller, inputs in shares.items():
-        sweep.assign(arrays[seller], inputs)
+    planned = list(shares.values())
+    trusts = [read_trust(array.seller) for array in sweep.arrays]
+    if min(trusts) < FULL_TRUST:
+        planned = _deal_again(planned, trusts, sweep.pinned)
+    for array, inputs in zip(sweep.arrays, planned, strict=True):
+        sweep.assign(array, inputs)
     return sweep
+
+
+def _deal_again(planned: list[list[int]], trusts: list[int], pinned: set[int]) -> list[list[int]]:
+    """Weigh the command's shares by the reports of wrong work, before any input is sent."""
+    shares = [[index for index in share if index in pinned] for share in planned]
+    movable = sorted(index for share in planned for index in share if index not in pinned)
+    places = deal_by_trust(len(movable), list(map(len, planned)), trusts)
+    for index, place in zip(movable, places, strict=True):
+        shares[place].append(index)
+    return shares

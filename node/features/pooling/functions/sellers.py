@@ -195,6 +195,7 @@ class Sellers:
         market = self.get_market(native)
         await self._refresh_quotes(market)
         self._note_verdicts(request)  # not earlier: a request that fails is sent again
+        self._buyer.scout.update_scores(market)
         prices = self._listings.list_prices_per_second(native)
         suitable = [seller for seller in prices if self._meets_needs(seller, needs or None)]
         suitable.sort(key=lambda key: key not in market.invited)

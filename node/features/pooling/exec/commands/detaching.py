@@ -32,6 +32,9 @@ from protocols.runs.sweeps import deal
 SPARE_BYTES_MAX = 64_000_000
 """Every seller gets so much of the last inputs' own files, so that those inputs can move."""
 _POLL_SECONDS = 0.2
+_PINNED_LOSS_MAX = 0.2
+"""A seller with a greater loss is no place for inputs that cannot move. Two witnesses of wrong work
+exceed it."""
 
 
 @dataclass
@@ -173,7 +176,7 @@ class Detacher:
             self._require_room()
             peers = list(self._shares)
             weights = [self._weigh(share.bid) for share in self._shares.values()]
-            places = deal(len(self._items), weights, [x.room for x in self._shares.values()])
+            places = deal(len(self._items), weights, self._list_room(movable))
             sellers = {item: peers[at] for item, at in zip(self._items, places, strict=True)}
             for peer, share in list(self._shares.items()):
                 with self._drop_on_failure(peer):
@@ -187,6 +190,15 @@ class Detacher:
                     await_array(share.command)
             if list(self._shares) == peers:
                 return tuple(self._describe(x, sellers[x], x in movable) for x in self._items)
+
+    def _list_room(self, movable: set[Item]) -> list[int]:
+        """The most inputs for each seller. The node deals the movable ones again by reputation,
+        but the others stay where their files are sent now."""
+        shares = self._shares.values()
+        reputable = [x.room if x.bid.loss <= _PINNED_LOSS_MAX else 0 for x in shares]
+        if len(movable) < len(self._items) <= sum(reputable):
+            return reputable
+        return [share.room for share in shares]
 
     def _weigh(self, bid: CommandBid) -> int:
         """A busy core counts half, since fair turns will give this job a share of it."""
