@@ -41,7 +41,7 @@ class Ratings(Rater):
         return self._scores.read_verdict(seller)
 
     def note_wrong(self, seller: bytes) -> None:
-        """Count a result of the seller that a check has outvoted. The first is published at once."""
+        """Count a result that a check has outvoted. A seller's first is published at once."""
         now_ms = read_clock_ms()
         previous = self._scores.own_tallies.get(seller)
         if previous is None or not previous.decay(now_ms).wrong:
