@@ -20,7 +20,7 @@ class CommandBid(Answer, frozen=True):
     processor architecture.
 
     `wait_s` is its estimate of the time until the start. `speed` is learnt from this account's
-    runs. `reputation` is its score, and `loss` the share of lost or late runs; both from 0 to 1.
+    runs. `reputation` is its score, and `loss` the share of lost, late or wrong runs; 0 to 1.
     """
 
     peer: str
