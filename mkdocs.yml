@@ -73,6 +73,7 @@ nav:
           - reference/multiprocessing.md
           - reference/jobs.md
           - reference/sweeps.md
+          - reference/command-checks.md
           - reference/calls.md
           - reference/model-api.md
           - reference/model-routing.md
