@@ -3,6 +3,7 @@
 import os
 import re
 import shutil
+import sys
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
@@ -55,10 +56,14 @@ def choose(
     interpreter = _find_program(_read_interpreter(path), folder, variables)
     for candidate in (path, interpreter):
         prefix = os.path.dirname(os.path.dirname(candidate))
+        is_python = _PYTHON.fullmatch(os.path.basename(candidate))
+        words = arguments if candidate == path else [path]
         if candidate and (choice := _choose_prefix(prefix)):
+            if is_python and _is_merely_ours(prefix, folder, variables):
+                is_bare = _choose_system_python(candidate, words, folder, variables).is_bare
+                return choice._replace(is_bare=is_bare)
             return choice
-        if _PYTHON.fullmatch(os.path.basename(candidate)):
-            words = arguments if candidate == path else [path]
+        if is_python:
             return _choose_system_python(candidate, words, folder, variables)
     name = os.path.basename(program)
     is_in_folder = path.startswith(f"{root}/")
@@ -84,6 +89,11 @@ def choose(
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
     is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
     return choice._replace(is_optional=not is_shim)
+
+
+def _is_merely_ours(prefix: str, folder: str, variables: Mapping[str, str]) -> bool:
+    """Whether an environment is Econode's own and not active, as in the container image."""
+    return prefix == sys.prefix and prefix not in _list_active_prefixes(folder, variables)
 
 
 def _choose_system_python(

@@ -54,6 +54,7 @@ def shell(line, code=0, cwd=ROOT, **variables):
     """What the line prints. With the code None it may fail."""
     path = f"{Path(sys.executable).parent}:{os.environ['PATH']}"
     variables |= {"PATH": path, "DOCKER_HOST": os.environ["DOCKER_HOST"], "HOME": str(Path.home())}
+    variables["PYTHONPATH"] = ""
     done = subprocess.run(
         ["bash", "-c", line],
         cwd=cwd,
@@ -181,15 +182,14 @@ def test_the_walls_hold_inside_that_peer(partner):
     line = find_shown("docker run").replace("econode1-...", partner.found())
     shell(add_options(line, mounts))
     partner.wait_bid()
-    start = "import site; site.addsitedir('/tools'); import pytest, sys; sys.exit(pytest.main())"
     files = " ".join(
         f"tests/containers/test_{name}.py"
         for name in ("walls", "programs", "shells_and_ports", "granted_folders")
     )
     printed = shell(
         "docker exec -w /app -e REQUIRE_CONTAINERS=1 -e HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"
-        f' econode python -c "{start}" -p no:cacheprovider --basetemp /data/tests --strict-skips'
-        f" {files}"
+        " -e PYTHONPATH=/app/.venv/lib/python3.11/site-packages:/tools econode python -m pytest"
+        f" -p no:cacheprovider --basetemp /data/tests --strict-skips {files}"
     )
     print(printed)
     assert int(re.search(r"(\d+) passed", printed)[1]) > 30
