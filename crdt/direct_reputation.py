@@ -44,6 +44,8 @@ _CONFIRMED_LOSS_PPM, _HEARD_LOSS_PPM_MAX = 200_000, 600_000
 _UNCONFIRMED_WRONG, _UNCONFIRMED_FAILURES = PPM, 2 * PPM
 """The witnesses whose word is not yet confirmed. Honest sellers fail now and then, and those
 failures must not confirm a false report."""
+_FAILURE_WEIGHT = 4
+"""A buyer at which one run in so many has failed is a whole witness of that."""
 _OWN_WITNESSES = 3 * PPM
 """A node's own check counts as much as so many witnesses."""
 
@@ -172,7 +174,10 @@ def judge_sellers(
             if (tally.wrong or tally.failed) and rater not in (me, tally.seller):
                 delivered, failures, wrongs, _ = tally.decay(now_ms).counts
                 wrong[tally.seller] += voices[rater] if wrongs else 0
-                failed[tally.seller] += voices[rater] * failures // (delivered + failures + 1)
+                runs = delivered + failures + 1
+                failed[tally.seller] += (
+                    voices[rater] * min(runs, _FAILURE_WEIGHT * failures) // runs
+                )
     own = {tally.seller: tally.decay(now_ms) for tally in summaries.get(me, ())}
     verdicts = {}
     for seller, masses in compute_masses(summaries, allowances, now_ms).items():
