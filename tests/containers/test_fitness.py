@@ -47,13 +47,16 @@ async def test_a_trial_leaves_nothing(tmp_path):
     [
         ("proc/sys/user/max_user_namespaces", "0", "sudo sysctl"),
         ("proc/sys/kernel/apparmor_restrict_unprivileged_userns", "1", "bwrap-userns-restrict"),
-        (".dockerenv", "", "--security-opt"),
+        ("proc/self/attr/apparmor/current", "docker-default (enforce)", "--security-opt"),
     ],
 )
 async def test_a_refusal_comes_with_its_remedy(tmp_path, monkeypatch, file, text, remedy):
     (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / file).write_text(text)
-    monkeypatch.setattr(fitness, "ROOT", tmp_path)
+    if "docker" in text:
+        (tmp_path / ".dockerenv").touch()
+    monkeypatch.delenv("KUBERNETES_SERVICE_HOST", raising=False)
+    monkeypatch.setattr("node.machine.engines.ROOT", tmp_path)
     monkeypatch.setattr(bubblewrap, "find_bubblewrap", lambda: os.devnull)  # permission denied
     assert remedy in await fitness.find_obstacle(tmp_path)
 

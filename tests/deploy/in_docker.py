@@ -184,7 +184,7 @@ def test_the_walls_hold_inside_that_peer(partner):
     partner.wait_bid()
     files = " ".join(
         f"tests/containers/test_{name}.py"
-        for name in ("walls", "programs", "shells_and_ports", "granted_folders")
+        for name in ("walls", "programs", "program_watch", "shells_and_ports", "granted_folders")
     )
     printed = shell(
         "docker exec -w /app -e REQUIRE_CONTAINERS=1 -e HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"

@@ -91,6 +91,9 @@ def test_the_default_job_with_a_liar():
     assert report["tasks"] >= 60
     assert (report["nodes"], report["byzantine"]) == (4, 1)
     check_liars(report)
+    command = report["command"]
+    assert (command["liar"], command["failure"]) == ("node-4", "")
+    assert command["later_seller"] in ("node-1", "node-2", "node-3")
     assert report["folder"] is None
 
 
