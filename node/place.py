@@ -84,6 +84,8 @@ class NodeContext:
     """The owner's other machines; `node/features/pooling/sharing/` sets them."""
     lost_machines: frozenset[bytes] = frozenset()
     """Those that were removed, or wait after a restore. No direct work goes there."""
+    avoided: frozenset[bytes] = frozenset()
+    """The sellers that get none of this node's work; the same feature sets them."""
 
     def __init__(
         self,

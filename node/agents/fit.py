@@ -16,6 +16,7 @@ from econode.text.quantities import format_count
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import format_resources
+from node.services.avoided import suggest_unavoiding
 from node.services.orders import require_rules
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
@@ -47,8 +48,12 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
     is_list_truncated = (
         place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
     )
-    if not is_list_truncated:
-        raise problem
+    if is_list_truncated:
+        return
+    avoided = place.node.avoided.intersection(books.list_eligible(capability, me, None))
+    if avoided and "avoid" in (problem.where or ""):
+        problem.remedy = f"{suggest_unavoiding(avoided)}; {_UNPAID}"
+    raise problem
 
 
 def _is_native(books: Books, capability: bytes) -> bool:

@@ -226,6 +226,13 @@ _TrustOption = Annotated[
 _UntrustOption = Annotated[
     str | None, typer.Option(metavar="PEERID", help="Stop trusting this seller.", parser=read_peer)
 ]
+_AvoidOption = Annotated[
+    str | None,
+    typer.Option(metavar="PEERID", help="Give this seller none of your work.", parser=read_peer),
+]
+_UnavoidOption = Annotated[
+    str | None, typer.Option(metavar="PEERID", help="Take back --avoid.", parser=read_peer)
+]
 _GrantOption = Annotated[
     str | None,
     typer.Option(
@@ -238,9 +245,7 @@ _RevokeOption = Annotated[
 ]
 _ForgiveOption = Annotated[
     str | None,
-    typer.Option(
-        metavar="PEERID", help="Stop avoiding and suspecting this seller.", parser=read_peer
-    ),
+    typer.Option(metavar="PEERID", help="Forgive this seller a lost check.", parser=read_peer),
 ]
 _ReadOption = Annotated[
     list[str] | None,
@@ -285,6 +290,8 @@ def peers(
     unblock: _UnblockOption = None,
     trust: _TrustOption = None,
     untrust: _UntrustOption = None,
+    avoid: _AvoidOption = None,
+    unavoid: _UnavoidOption = None,
     grant: _GrantOption = None,
     free: Annotated[bool, typer.Option("--free", help="Free functions and commands.")] = False,
     network: Annotated[bool, typer.Option("--network", help="The public internet.")] = False,
@@ -292,7 +299,9 @@ def peers(
     index: Annotated[bool, typer.Option("--index", help="Your private package indexes.")] = False,
     read: _ReadOption = None,
     revoke: _RevokeOption = None,
-    rights: Annotated[bool, typer.Option("--rights", help="List trust and grants.")] = False,
+    rights: Annotated[
+        bool, typer.Option("--rights", help="List trust, grants and avoided sellers.")
+    ] = False,
     mine: Annotated[bool, typer.Option("--mine", help="List your own machines.")] = False,
     remove: _RemoveOption = None,
     reinstate: _ReinstateOption = None,
@@ -300,21 +309,22 @@ def peers(
         bool, typer.Option("--confirm", help="Put the rights of a restored backup in force.")
     ] = False,
 ) -> None:
-    """List, trust or block peers.
+    """List, trust, avoid or block peers.
 
     \b
     Example:
       econode peers
+      econode peers --avoid PEERID
       econode peers --block PEERID --with-invited
       econode peers --grant PEERID --free
     """
-    from node.commands import confirming, machines, partners
+    from node.commands import avoiding, confirming, machines, partners
 
     flags = {"free": free, "network": network, "gpu": gpu, "index": index}
     granted = [key for key, is_on in flags.items() if is_on]
     rights_options = (trust, untrust, grant, revoke, rights)
     actions = (records or forgive, mine or remove, usage, block, unblock, *rights_options)
-    if sum(map(bool, (*actions, reinstate, confirm))) > 1:
+    if sum(map(bool, (*actions, reinstate, confirm, avoid, unavoid))) > 1:
         raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
@@ -325,6 +335,10 @@ def peers(
     if any(rights_options):
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
+    elif avoid is not None:
+        avoiding.avoid_seller(avoid, home, json)
+    elif unavoid is not None:
+        avoiding.unavoid_seller(unavoid, home, json)
     elif remove is not None:
         machines.remove_machine(remove, home, json)
     elif reinstate is not None:

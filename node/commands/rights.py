@@ -19,6 +19,7 @@ from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
 from node.problem import Problem
 
 _EVERYONE = "*"
+_AVOIDED = "gets none of your work, until `econode peers --unavoid`"
 _EFFECTS = {
     "trusted": "may change any file of the folders that you run commands in, and its pickles are"
     " loaded unchecked: it can run any code as you",
@@ -57,6 +58,7 @@ def show_rights(home: Path | None, as_json: bool, peer: str | None = None) -> No
     rows = [row for row in _list_rights(sharing) if peer is None or row[0] in (peer, _EVERYONE)]
     if node_home.unconfirmed_path.exists():
         rows = [(holder, "unconfirmed", effect) for holder, _, effect in rows]
+    rows += [(key, "avoided", _AVOIDED) for key in configured.avoided if peer in (None, key)]
     head = ("peer", "right", "effect")
     nothing = f"{peer} has no special rights" if peer else "nobody has special rights"
     document = {"rights": [dict(zip(head, row, strict=True)) for row in rows]}

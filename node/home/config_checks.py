@@ -62,7 +62,7 @@ def check_config(config: Config, place: Place) -> None:
         _check_peer_id(peer, ("network", "peers", peer), place, remedy)
     _check_api(config.api, place)
     _check_growth(config, place)
-    for key in ("blocked", "blocked_with_invited", "trusted", *GRANT_KEYS):
+    for key in ("blocked", "blocked_with_invited", "avoided", "trusted", *GRANT_KEYS):
         for number, peer in enumerate(getattr(config.sharing, key)):
             remedy = "give PeerIds, as `econode id` prints them"
             _check_peer_id(peer, ("sharing", key, number), place, remedy)

@@ -69,6 +69,14 @@ class Sharing(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " brought into the network.",
         ),
     ] = ()
+    avoided: Annotated[
+        _Accounts,
+        Meta(
+            max_length=LIST_ENTRIES_MAX,
+            description="PeerIds of sellers that get none of your work: no commands, functions,"
+            " calls or tasks.",
+        ),
+    ] = ()
     trusted: Annotated[
         _Accounts,
         Meta(

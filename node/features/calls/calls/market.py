@@ -159,7 +159,8 @@ class QuoteCollector:
 
     def allows(self, seller: bytes) -> bool:
         """Whether the seller is another node that may sell, and that the settings allow."""
-        if seller in self._avoided or (self._allowlist and seller not in self._allowlist):
+        is_avoided = seller in self._avoided or seller in self._node.avoided
+        if is_avoided or (self._allowlist and seller not in self._allowlist):
             return False
         return seller != self._node.key.public and may_sell_directly(self._node.main, seller)
 

@@ -25,6 +25,7 @@ from node.grants.purse import Asker
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.avoided import AVOIDED, suggest_unavoiding
 from protocols.bounded import put_newest
 from protocols.calls import routing
 from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_initial_ceiling
@@ -205,6 +206,7 @@ class SellerFinder:
             if (
                 order.seller not in (None, seller)
                 or record.rates is None
+                or seller in self._node.avoided  # its quote may be older than the owner's decision
                 or record.is_barred(now_ms)
             ):
                 continue
@@ -273,6 +275,9 @@ class SellerFinder:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""
         market = search.market
         seller = search.order.seller
+        if seller is not None and seller in self._node.avoided:
+            detail = f"seller {compute_peer_id(seller)} gets no work: {AVOIDED}"
+            raise Problem("seller-failed", detail, remedy=suggest_unavoiding([seller]), status=502)
         if seller is not None and search.lowest_price_over_limit is None:
             reason = market.records[seller].note if seller in market.records else ""
             detail = f"seller {compute_peer_id(seller)} gave no result: {reason or UNREACHED}"
@@ -293,12 +298,12 @@ class SellerFinder:
         rules = self._node.config.calls
         restriction = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""
         reason = market.explain() or f"no other node{restriction} offers it now"
-        raise Problem(
-            "no-seller",
-            f"no seller takes this call of {market.name}: {reason}",
-            remedy="`econode tabs` shows the sellers that this node knows",
-            status=502,
-        )
+        remedy = "`econode tabs` shows the sellers that this node knows"
+        if avoided := self._node.avoided.intersection(market.list_sellers()):
+            reason = market.explain() or "this node's owner avoids the sellers that offer it"
+            remedy = suggest_unavoiding(avoided)
+        detail = f"no seller takes this call of {market.name}: {reason}"
+        raise Problem("no-seller", detail, remedy=remedy, status=502)
 
     def _prepare_seller(
         self,

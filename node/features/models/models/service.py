@@ -37,6 +37,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import ModelNames
+from node.services.avoided import suggest_unavoiding
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
     OUTPUT_TOKENS_USUAL,
@@ -116,6 +117,10 @@ class ModelService:
                 f"the model {name!r} is unavailable: its server or seller is down, or withdrew it"
             )
             return Problem("model-unavailable", detail, remedy="try again later", status=503)
+        if avoided := self._shelf.list_avoided(name):
+            detail = f"this node's owner avoids every seller of the model {name[:128]!r}"
+            remedy = suggest_unavoiding(avoided)
+            return Problem("model-not-found", detail, where="model", remedy=remedy, status=404)
         names = [model.id for model in self.list_models()]
         listed = ", ".join(names[:_NAMES_IN_ERROR_MAX])
         if len(names) > _NAMES_IN_ERROR_MAX:

@@ -87,6 +87,7 @@ class Shelf:
         self._is_leaving = False
         self._listings: dict[str, list[Listing]] = {}
         self._listed_at = float("-inf")
+        self._listed_without = node.avoided
         self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._on_load_change)
 
     def _is_owner(self, buyer: bytes) -> bool:
@@ -246,6 +247,16 @@ class Shelf:
             if (details := self._read_details(seller).get(name)) is not None
         )
 
+    def list_avoided(self, name: str) -> list[bytes]:
+        """The sellers of a model that the owner avoids."""
+        directory = self._node.logs.directory
+        return [
+            seller
+            for seller in self._node.avoided
+            if (entry := directory.get_data(seller, *MODELS))
+            and any(model.name == name for model in _decode_models(entry.value))
+        ]
+
     def list_unconfirmed(self, name: str) -> list[bytes]:
         """The sellers that withdrew the model lately, and may be unable to list it again.
 
@@ -272,7 +283,8 @@ class Shelf:
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
         fresh_age_max = -1.0 if self._node.main.light else _POLL_SECONDS / 10
         age_max = fresh_age_max if afresh else 10 * _POLL_SECONDS
-        if age > age_max:
+        if age > age_max or self._listed_without != self._node.avoided:
+            self._listed_without = self._node.avoided
             directory = self._node.logs.directory
             self._listings = {}
             for seller in directory.get_authors():

@@ -27,6 +27,8 @@ from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
+from node.services.avoided import AVOIDED, suggest_unavoiding
+from protocols.bounded import put_newest
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import SellerRecord
@@ -39,6 +41,9 @@ _RECONNECT_SECONDS = 20.0
 _RETRY_SECONDS = 0.2
 _UNSTATED_WAIT_SECONDS = 3_600
 """The assumed wait at a busy seller that states none."""
+_AVOIDED_WAIT_SECONDS = 365 * 86_400
+"""Stands for never, so that a command which still waits at an avoided seller moves elsewhere."""
+REMEMBERED_MAX = 64
 
 
 class Wish(NamedTuple):
@@ -56,6 +61,8 @@ class Bids:
         self._buyer = node.services[Buyer]
         self._wire = node.services[Wire]
         self._only_seller: bytes | None = None
+        self._latest: dict[str, CommandBids] = {}
+        """By the name of a job: the bids that were collected last for it."""
 
     def get_market(self) -> Market:
         market = self._buyer.get_market(WARE, "commands", self._list_sellers)
@@ -87,6 +94,19 @@ class Bids:
         """The sellers that this node would ask."""
         return list(filter(self._buyer.scout.allows, self._list_sellers()))[:QUOTED_SELLERS_MAX]
 
+    def _list_avoided(self) -> list[bytes]:
+        """The sellers that this node would ask if its owner did not avoid them."""
+        return sorted(self._node.avoided.intersection(self._read_prices()))[:QUOTED_SELLERS_MAX]
+
+    def recall(self, name: str) -> CommandBids | None:
+        """The bids among which the seller of the latest job with this name was chosen."""
+        return self._latest.get(name)
+
+    def _remember(self, wish: Wish | None, bids: CommandBids) -> CommandBids:
+        if wish is not None:
+            put_newest(self._latest, wish.name, bids, REMEMBERED_MAX)
+        return bids
+
     async def collect(
         self, only_seller: bytes | None = None, wish: Wish | None = None
     ) -> CommandBids:
@@ -105,7 +125,7 @@ class Bids:
             )
             has_bid = any(not bid.obstacle for bid in result.bids)
             if has_bid or not has_lost_connection or trio.current_time() >= deadline:
-                return result
+                return self._remember(wish, result)
             await trio.sleep(_RETRY_SECONDS)
 
     async def collect_named(self, on: str, wish: Wish) -> CommandBids:
@@ -115,7 +135,7 @@ class Bids:
         problems = []
         for name in on.split(","):
             try:
-                named[self._find_seller(name.strip())] = name
+                named[self._find_unavoided_seller(name.strip())] = name
             except Problem as problem:  # such as one that has never shared; another may do
                 problems.append(problem)
         if not named:
@@ -123,13 +143,21 @@ class Bids:
         first, name = next(iter(named.items()))
         result = await self.collect(read_peer_id(first, "on") if len(named) == 1 else None, wish)
         if bids := tuple(bid for bid in result.bids if bid.peer in named):
-            return replace(result, bids=bids, on=on, notes=tuple(x.detail for x in problems))
+            notes = tuple(problem.detail for problem in problems)
+            return self._remember(wish, replace(result, bids=bids, on=on, notes=notes))
         detail = f"expected one sharing partner named {on!r}, found 0"
         remedy = "see `econode status`"
         if known_names.find_known(self._node.home.path, name) == first:
             detail = f"{name!r} has meant {first} since its first use, which does not share now"
             remedy += "; if its owner has a new key: econode name set NAME PEERID"
         raise Problem("no-seller", detail, remedy=remedy, status=409)
+
+    def _find_unavoided_seller(self, name: str) -> str:
+        peer = self._find_seller(name)
+        if (seller := read_peer_id(peer, "on")) in self._node.avoided:
+            detail = f"{name!r} gets no work: {AVOIDED}"
+            raise Problem("no-seller", detail, remedy=suggest_unavoiding([seller]), status=409)
+        return peer
 
     def _find_seller(self, name: str) -> str:
         home = self._node.home.path
@@ -139,7 +167,8 @@ class Bids:
             return nicknamed
         shown = self._node.services[Naming].list_shown()
         sellers = list(map(compute_peer_id, self.list_sellers()))
-        claims = {peer: shown.get(peer, "").removeprefix("~") for peer in sellers}
+        known = [*sellers, *map(compute_peer_id, self._list_avoided())]
+        claims = {peer: shown.get(peer, "").removeprefix("~") for peer in known}
         if peer := known_names.resolve_recipient(home, name, lambda: claims):
             return peer
         listed = ", ".join(format_peer_name(peer, shown.get(peer)) for peer in sellers)
@@ -160,11 +189,13 @@ class Bids:
         ):
             await trio.sleep(_POLL_SECONDS)
         names = self._node.services[Naming].list_shown()
-        asked = (seller for seller in market.invited if only_seller in (None, seller))
+        sellers = dict.fromkeys([*market.invited, *self._list_avoided()])
+        asked = (seller for seller in sellers if only_seller in (None, seller))
         experience = self._node.services[Experience]
         speeds = experience.learn_speeds()
         demand = experience.estimate_demand(wish.name, wish.folder, speeds)
-        bids = (self._make_bid(market.records[seller], names, speeds, wish) for seller in asked)
+        records = (market.records.get(seller) or SellerRecord(seller) for seller in asked)
+        bids = (self._make_bid(record, names, speeds, wish) for record in records)
         return CommandBids(tuple(bids), demand.core_s, demand.cores)
 
     def _should_keep_waiting(
@@ -179,6 +210,8 @@ class Bids:
         """The reason why no command can be bought from this seller; empty if there is none."""
         quote = record.quote
         rates = record.rates
+        if record.seller in self._node.avoided:
+            return f"{AVOIDED}; {suggest_unavoiding([record.seller])}"
         if quote is None or not self._wire.can_reach(record.seller):
             return UNREACHED
         if not quote.keeps_runs:
@@ -200,6 +233,8 @@ class Bids:
     ) -> CommandBid:
         peer = compute_peer_id(record.seller)
         obstacle = self.find_obstacle(record)
+        if record.seller in self._node.avoided:
+            return CommandBid(peer, names.get(peer), obstacle, wait_s=_AVOIDED_WAIT_SECONDS)
         if obstacle or not (record.rates and record.quote and record.quote.capacity):
             return CommandBid(peer, names.get(peer), obstacle or "it has not stated its cores")
         resources = self._node.services[Listings].find_resources(record.seller)

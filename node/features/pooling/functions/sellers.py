@@ -197,6 +197,7 @@ class Sellers:
         self._note_verdicts(request)  # not earlier: a request that fails is sent again
         prices = self._listings.list_prices_per_second(native)
         suitable = [seller for seller in prices if self._meets_needs(seller, needs or None)]
+        suitable = [seller for seller in suitable if seller not in self._node.avoided]
         suitable.sort(key=lambda key: key not in market.invited)
         sellers = {
             key: self._describe_seller(native, market, key, prices[key], needs or None, is_trading)

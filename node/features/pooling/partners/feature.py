@@ -5,6 +5,7 @@ count the work sold to and bought from each.
 from node.feature import Feature
 from node.features.pooling.partners import usage
 from node.features.pooling.partners.arrivals import Arrivals
+from node.features.pooling.partners.avoiding import AvoidingSweeps
 from node.features.pooling.partners.handlers import PartnerHandlers
 from node.features.pooling.partners.links import PartnerLinks
 from node.features.pooling.partners.pool import PoolView
@@ -12,7 +13,7 @@ from node.features.pooling.partners.service import Partners
 
 FEATURE = Feature(
     handlers=PartnerHandlers,
-    per_node=(Partners, PartnerLinks, PoolView, Arrivals, usage.UsageBook),
+    per_node=(Partners, PartnerLinks, PoolView, Arrivals, usage.UsageBook, AvoidingSweeps),
     per_committee=(usage.TaskCounter,),
     files={usage.FILE: usage.FILE_BYTES_MAX},
     on_cut={usage.FILE: usage.UsageBook},

@@ -29,6 +29,7 @@ from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import SharingState
+from node.services.avoided import AvoidanceListener
 from node.work.guests import Visit
 from node.work.limits import count_workers
 
@@ -44,6 +45,7 @@ _SWITCHES = (
     "blocked_with_invited",
     "commands",
     "trusted",
+    "avoided",
     *config_sharing.GRANT_KEYS,
     "folders",
 )
@@ -73,6 +75,7 @@ class Sharing(RosterListener):
         self._guests.configure(node.config)
         self._is_unconfirmed = node.home.unconfirmed_path.exists()
         self._machines = node.services[MachineBook]
+        node.avoided = frozenset(map(parse_peer_id, node.config.sharing.avoided))
 
     def follow_roster(self) -> None:
         self._apply_rights()
@@ -207,10 +210,14 @@ class Sharing(RosterListener):
         if sharing != self._applied:
             self._applied = offers.sharing = sharing
             self._blocking.configure(sharing)
+            node.avoided = frozenset(map(parse_peer_id, sharing.avoided))
             self._guests.set_free_buyers(frozenset(map(parse_peer_id, sharing.free)))
         if removed := offers.own_machines - node.own_machines:
             self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in removed)
         offers.own_machines = node.own_machines
+        if node.avoided:
+            for listener in node.services.list_of(AvoidanceListener):
+                listener.leave_avoided()
 
     async def _follow_schedule(self) -> None:
         self._apply_rights()

@@ -14,6 +14,7 @@ from contextlib import suppress
 from functools import partial
 
 import trio
+from msgspec.structs import replace
 
 from crdt.facts import Awarded, TaskEnded
 from identity.errors import EconodeError
@@ -27,6 +28,7 @@ from node.grants.makers import check_tasks
 from node.grants.purse import ASKER, Asker
 from node.logger.lines import about
 from node.place import Place
+from node.services.avoided import exclude_avoided
 from node.services.orders import explained, order, require_rules
 from protocols.bounded import put_newest
 from protocols.economy.model import Task, compute_task_id
@@ -149,6 +151,7 @@ class Hurrier(Woken):
         self._active_races += 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
+            spec = replace(spec, terms=exclude_avoided(place, spec.capability, spec.terms))
             with explained():
                 check_terms(place.chain.state.parameters, spec.terms, spec.duration_ms, spec.budget)
             ASKER.set(asker)

@@ -28,6 +28,7 @@ from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
 from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.services.avoided import exclude_avoided
 from node.services.orders import require_rules
 from protocols.agents import meters
 from protocols.agents.quotes import RequestedTerms, Supply, quote_pack
@@ -49,6 +50,7 @@ async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[T
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
         terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
+        terms = exclude_avoided(place, chosen.id, terms)
         terms = place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
         supply = await gather_supply(
             place, chosen.id, chosen.verification, terms, only_to_quote=True
@@ -133,6 +135,7 @@ def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> Ta
         require_rules(place, SINCE.spot_checks, "a task may ask for spot checks")
     _check_verification_terms(options.make_terms(chosen.verification))
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
+    terms = exclude_avoided(place, chosen.id, terms)
     return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
 
 
