@@ -71,7 +71,7 @@ def find(
             price_max=max_price,
             limit=limit,
         )
-    head = ("agent", "score ppm", "bonded", "price", "offers", "resources")
+    head = ("agent", "score ppm", "bonded", "price", "offers", "resources", "direct work ppm")
     rows = [
         (
             card.peer_id,
@@ -80,6 +80,7 @@ def find(
             card.price_hint,
             ", ".join(offer.name for offer in card.capabilities),
             format_resources(card.resources),
+            card.direct_score_ppm,
         )
         for card in page.cards
     ]
@@ -118,6 +119,7 @@ def _render(card: Card) -> list[str]:
             ("agent", card.peer_id),
             ("state", card.state),
             ("score ppm", card.score_ppm),
+            ("direct work ppm", "new" if card.direct_score_ppm is None else card.direct_score_ppm),
             ("bonded", card.bonded),
             ("price hint", card.price_hint),
             *([("resources", format_resources(card.resources))] if card.resources else []),

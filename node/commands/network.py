@@ -377,8 +377,13 @@ def _change_rights(
 
 
 def _show_peers(home: Path | None, json: bool) -> None:
+    import msgspec
+
+    from node.commands.standings import fetch_standings, render_standings
+
     with open_client(home) as client:
         listing = client.peers()
+        partners = [standing for standing in fetch_standings(client) if not standing.this_node]
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")
     rows = [
         (
@@ -394,7 +399,15 @@ def _show_peers(home: Path | None, json: bool) -> None:
         for peer in listing.peers
     ]
     optional = ("dropped", "out", "in", "rtt ms")
-    show(listing, json, lambda: render_table(head, rows, optional) if rows else ["no peers"])
+
+    def render() -> list[str]:
+        records = [*render_standings("partner", partners), ""] if partners else []
+        return records + (render_table(head, rows, optional) if rows else ["no peers"])
+
+    document = msgspec.to_builtins(listing)
+    if partners:
+        document["standings"] = msgspec.to_builtins(partners)
+    show(document, json, render)
 
 
 def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:

@@ -1,7 +1,9 @@
 """The commands of `econode reputation`, which show sellers' scores and the ratings behind them."""
 
-from typing import Annotated
+from collections.abc import Sequence
+from typing import TYPE_CHECKING, Annotated
 
+import msgspec
 import typer
 
 from node.commands.common import (
@@ -18,7 +20,11 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer_part, resolve_peer
+from node.commands.standings import fetch_standings, render_opinions, render_standings
 from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, Score, ScorePeriod
+
+if TYPE_CHECKING:
+    from node.features.pooling.partners.schemas import Standing
 
 TOP_MAX = 10_000
 PEER_CHARS = 16
@@ -45,18 +51,20 @@ def show_reputation(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the reputation scores of the nodes that run tasks, from 0 to 1,000,000.
+    """Show each account's reputation, bond and record.
 
-    Scores are recomputed periodically from the ratings of past work; these are the latest.
-    A second table has the scores for direct calls, which come from buyers' summaries.
+    Below are the scores from 0 to 1,000,000: the ledger's for tasks, and those for direct work
+    (commands, functions and models), which come from buyers' summaries.
 
     \b
     Example:
       econode reputation show
     """
     with open_client(home, committee) as client:
-        reputation = client.reputation(None if agent is None else resolve_peer(client, agent))
-    show(reputation, json, lambda: _render_scores(reputation))
+        peer = None if agent is None else resolve_peer(client, agent)
+        reputation = client.reputation(peer)
+        standings = fetch_standings(client, peer) if committee == MAIN and not json else ()
+    show(reputation, json, lambda: _render_scores(reputation, standings))
 
 
 @app.command("top")
@@ -76,14 +84,18 @@ def top(
     """
     with open_client(home, committee) as client:
         reputation = client.reputation(limit=limit)
-    show(reputation, json, lambda: _render_scores(reputation))
+        standings = fetch_standings(client)[:limit] if committee == MAIN and not json else ()
+    show(reputation, json, lambda: _render_scores(reputation, standings))
 
 
-def _render_scores(reputation: Reputation) -> list[str]:
+def _render_scores(reputation: Reputation, standings: Sequence["Standing"]) -> list[str]:
     summary = [("snapshot", reputation.snapshot), ("root", reputation.root)]
     lines = [*_tabulate("agent", reputation.scores), "", *render_pairs(summary)]
     if reputation.direct:
         lines += ["", *_tabulate("seller of direct work", reputation.direct)]
+    if standings:
+        title = "The figures behind that (a founder begins with a score for tasks):"
+        return [*render_standings("account", standings), "", title, *lines]
     return lines
 
 
@@ -115,7 +127,8 @@ def explain(
 ) -> None:
     """Show how a reputation score was computed from the ratings of past work.
 
-    In the output, G and B are the accumulated weights of the node's good and bad results. Each
+    It begins with the buyers who have rated the node's commands, functions and models.
+    For tasks, G and B are the accumulated weights of the node's good and bad results. Each
     receipt is the rating of one task, recorded in the committee's log at the position shown.
 
     \b
@@ -123,8 +136,14 @@ def explain(
       econode reputation explain 12D3KooW…
     """
     with open_client(home, committee) as client:
-        explanation = client.explain(resolve_peer(client, agent), snapshots)
-    show(explanation, json, lambda: _render(explanation))
+        peer = resolve_peer(client, agent)
+        explanation = client.explain(peer, snapshots)
+        standings = fetch_standings(client, peer) if committee == MAIN else ()
+    direct = [line for standing in standings for line in (*render_opinions(standing), "", "tasks:")]
+    document = msgspec.to_builtins(explanation)
+    if standings:
+        document["standing"] = msgspec.to_builtins(standings[0])
+    show(document, json, lambda: [*direct, *_render(explanation)])
     if not explanation.whole:
         hint("older receipts are included in the starting weights: see --snapshots", json)
 

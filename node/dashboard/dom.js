@@ -49,8 +49,13 @@ export function lines(text) {
   return text.replaceAll("\t", "    ").trimEnd().split(/\r?\n/).map((line) => h("div", {}, line || h("br")));
 }
 
+/** A caption that only names its table, or says the title again, is left to screen readers. */
 export function panel(title, ...children) {
-  return h("section", { class: "panel" }, h("h2", {}, title), ...children);
+  const element = h("section", { class: "panel" }, h("h2", {}, title), ...children);
+  for (const caption of element.querySelectorAll("caption")) {
+    if (!/\s/.test(caption.textContent) || caption.textContent === title) caption.className = "unseen";
+  }
+  return element;
 }
 
 export function wide(title, ...children) {
@@ -165,6 +170,15 @@ export function score(ppm) {
   return ppm === null || ppm === undefined ? null : (ppm / 1e6).toFixed(3);
 }
 
+export function percent(ppm) {
+  return ppm === null || ppm === undefined ? null : `${Math.round(ppm / 1e4)}\u00a0%`;
+}
+
+/** A price that need not be whole. */
+export function price(amount) {
+  return amount?.toLocaleString("en", amount < 1 ? { maximumSignificantDigits: 2 } : { maximumFractionDigits: amount < 100 ? 2 : 0 }) ?? null;
+}
+
 /** With the day, unless that is today. */
 export function time(ms) {
   if (!ms) return null;
@@ -186,7 +200,8 @@ const UNITS = [[86_400_000, "days"], [3_600_000, "h"], [60_000, "min"], [1000, "
 const STATES = { preparing: "busy", frozen: "warn", unfetched: "warn",
   running: "busy", open: "busy", stopped: "warn", settled: "good", done: "good", sold: "good", accepted: "good", failed: "bad", byzantine: "bad",
   poor: "warn", stopping: "warn", excellent: "good", satisfactory: "good", met: "good", missed: "bad", halted: "warn", banned: "bad",
-  punished: "good", seen: "warn", ordered: "warn", sealed: "", online: "good", offline: "soft", blocked: "bad", used: "good" };
+  punished: "good", seen: "warn", ordered: "warn", sealed: "", online: "good", offline: "soft", blocked: "bad", used: "good",
+  won: "good", avoided: "warn", forked: "bad" };
 
 export function state(text) {
   return text ? h("span", { class: `tag ${STATES[text] ?? ""}` }, text) : null;

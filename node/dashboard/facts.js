@@ -5,6 +5,8 @@ import { account, auction, credits, entry, foreign, h, link, score, state, table
 const PEERS = ["winner", "executor", "bidder", "party", "agent", "account", "offender", "holder", "member",
   "requester", "opener", "sponsor", "to"];
 const AMOUNTS = ["bid", "price", "former", "amount", "budget", "reward", "slashed"];
+const BUCKETS = { free: "free credits", bonded: "bond", locked: "deposits", escrow: "prepayments" };
+const COMMON = { treasury: "the treasury", burned: "nobody (burned)", transit: "another committee", mint: "the mint" };
 const TEXTS = ["name", "outcome", "reason", "delivery"];
 
 /** What a fact is about, as nodes. `grade` replaces its own. */
@@ -30,9 +32,20 @@ export function about(fact, store, grade = null) {
 
 /** Who pays, of a fact that says nothing else. */
 function payments(fact) {
-  return fact.moves.flatMap((move) => [`${credits(move.amount)} from `,
-    move.source.startsWith("12D3") ? account(move.source) : move.source,
-    ` ${move.source_bucket} to ${move.target_bucket} `]);
+  return fact.moves.map((move) => h("div", {}, describeMove(move)));
+}
+
+/** One movement of credits, as a sentence. */
+export function describeMove({ amount, source, source_bucket, target, target_bucket }) {
+  const sum = `${credits(amount)} ${amount === 1 ? "credit" : "credits"}`;
+  const isAccount = (party) => party?.startsWith("12D3");
+  if (isAccount(source) && source === target) {
+    return [account(source), ` moves ${sum} from its ${BUCKETS[source_bucket] ?? source_bucket} to its ${BUCKETS[target_bucket] ?? target_bucket}`];
+  }
+  if (source_bucket === "free" && target_bucket === "treasury") return [account(source), ` pays a fee of ${sum}`];
+  const side = (party, bucket) => (!isAccount(party) ? COMMON[bucket] ?? bucket
+    : bucket === "free" ? account(party) : [`the ${BUCKETS[bucket] ?? bucket} of `, account(party)]);
+  return [`${sum} from `, side(source, source_bucket), " to ", side(target, target_bucket)].flat();
 }
 
 /** A table of facts: `items` have position, time_ms and fact. */

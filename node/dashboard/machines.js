@@ -21,7 +21,7 @@ export function machinesPanel(store) {
 }
 
 function machineTable({ machines, count }) {
-  return [table("The pool, and the cores that its work keeps busy", [
+  return [table("Machines", [
     ["machine", (row) => [account(row.peer_id), " ", h("span", { class: "soft" }, RELATIONS[row.relation])]],
     ["state", describeState], ["load", describeLoad], ["processor", (row) => row.processor || null],
     ["memory", (row) => (row.memory_bytes ? `${(row.memory_bytes / GIB).toFixed(1)}\u00a0GiB` : null), true],

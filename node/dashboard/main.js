@@ -23,9 +23,9 @@ import { overview } from "./view_overview.js";
 import { taskDetail, tasks } from "./view_tasks.js";
 
 const CORE = [["", "Overview", overview], ["jobs", "Jobs", jobs],
-  ["memory", "Memory", memory], ["accounts", "Accounts", accounts], ["network", "Network", network]];
+  ["memory", "Memory", memory], ["market", "Market", market], ["accounts", "Accounts", accounts], ["network", "Network", network]];
 const EXTRAS = [["tasks", "Tasks", tasks], ["calls", "Calls", calls],
-  ["market", "Market", market], ["actors", "Actors", actors], ["polls", "Polls", polls],
+  ["actors", "Actors", actors], ["polls", "Polls", polls],
   ["consensus", "Consensus", consensus], ["evidence", "Evidence", evidence]];
 const VIEWS = [...CORE, ...EXTRAS, ["invite", "Invite somebody", invite]];
 const DETAILS = { job: jobDetail, task: taskDetail, auction: auctionDetail, account: accountDetail, market: marketDetail,

@@ -149,7 +149,7 @@ export class Store extends EventTarget {
     this.noteChanges(tasks.tasks);
     Object.assign(this, { status, members, peers: peers.peers, stake, reputation,
       tasks: tasks.tasks, taskCounts: tasks.counts, auctions: auctions.auctions,
-      auctionCounts: auctions.counts, capabilities: capabilities.capabilities, markets: markets.prices,
+      auctionCounts: auctions.counts, capabilities: capabilities.capabilities, markets: markets.prices, directPrices: markets.direct,
       halts: halts.halts, variables: variables.variables, evidence: evidence.evidence,
       committees: committees.committees, right: access.right });
     for (const item of this.capabilities) this.names.set(item.id, versionedTitle(item));
@@ -224,10 +224,10 @@ export class Store extends EventTarget {
   }
 
   /** Scores over time, by agent: those of the snapshots that this page has read, and the present. */
-  reputations(agent = null) {
+  reputations() {
     const now = this.status.agreed_time_ms;
     const start = this.commits[0]?.time_ms ?? now;
-    return new Map(this.reputation.scores.filter((item) => agent === null || item.peer_id === agent)
+    return new Map(this.reputation.scores
       .map((item) => [item.peer_id, [...(this.scores.get(item.peer_id) ?? [[start, item.score_ppm]]),
         [now, item.score_ppm]]]));
   }

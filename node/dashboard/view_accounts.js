@@ -2,30 +2,35 @@
 
 import { get, put } from "./api.js";
 import { lineChart } from "./charts.js";
-import { account, credits, download, entry, figures, foreign, foreignList, getNames, h, link, panel, score,
+import { account, credits, download, entry, figures, foreign, foreignList, getNames, h, link, panel,
   shortPeer, state, table, time, wide, words } from "./dom.js";
 import { about } from "./facts.js";
 import { attempt } from "./actions.js";
 import { entryProof } from "./proof.js";
+import { describeScore, opinionTable, readStandings, reputationChart, standingTable } from "./reputation.js";
 
 const PAGE = 20;
 const short = { name: shortPeer };
 const whole = (value) => credits(Math.round(value));
-const directScore = (store, peer) => score(store.reputation.direct?.find((item) => item.peer_id === peer)?.score_ppm);
 
-export function accounts(store) {
-  const scores = new Map(store.reputation.scores.map((item) => [item.peer_id, item]));
+export async function accounts(store) {
+  const { standings, count } = await readStandings();
+  const known = new Set(standings.map((each) => each.peer_id));
+  // The key of a spent invitation stays in the ledger, with no credits and no node.
+  const shown = store.stake.accounts.filter((row) => row.free || row.bonded || row.locked || row.escrow || known.has(row.peer_id));
+  const bonds = new Map([...store.stakes()].filter(([, points]) => points.some(([, bonded]) => bonded)));
+  const banned = new Set(store.reputation.scores.filter((item) => item.banned).map((item) => item.peer_id));
   return [h("h1", {}, "Accounts"), h("div", { class: "grid" },
-    panel("Bonded stake", lineChart("Bonded credits", store.stakes(), whole, short)),
-    panel("Reputation", lineChart("Score", store.reputations(), score, short)),
-    wide("Accounts", table(`After entry ${store.stake.position}`, [
+    panel("Reputation", reputationChart(store, standings)),
+    panel("Bonded stake", lineChart("Bonded credits", bonds, whole, short)),
+    wide("Records", standingTable(standings),
+      count > standings.length ? h("p", { class: "soft" }, `These are the best of ${credits(count)}.`) : null),
+    wide("Credits", table(`After entry ${store.stake.position}`, [
       ["account", (row) => account(row.peer_id)],
-      ["score", (row) => score(scores.get(row.peer_id)?.score_ppm), true],
-      ["direct work", (row) => directScore(store, row.peer_id), true],
       ["free", (row) => credits(row.free), true], ["bonded", (row) => credits(row.bonded), true],
       ["locked", (row) => credits(row.locked), true], ["escrow", (row) => credits(row.escrow), true],
-      ["", (row) => (scores.get(row.peer_id)?.banned ? state("banned") : null)],
-    ], store.stake.accounts, "nobody has credits", (row) => row.peer_id)),
+      ["", (row) => (banned.has(row.peer_id) ? state("banned") : null)],
+    ], shown, "nobody has credits", (row) => row.peer_id)),
     wide("All credits", figures([["minted", credits(store.stake.minted)],
       ["treasury", credits(store.stake.treasury)], ["burned", credits(store.stake.burned)],
       ["in other committees", credits(store.stake.transit)],
@@ -35,7 +40,8 @@ export function accounts(store) {
 
 export async function accountDetail(store, peer, cursor = "") {
   const at = { committee: store.committee };
-  const [stake, held, facts] = await Promise.all([
+  const [{ standings }, stake, held, facts] = await Promise.all([
+    readStandings(peer),
     get("/v1/stake", { ...at, account: peer }),
     get("/v1/cells", { ...at, owner: peer }),
     get("/v1/stake/facts", { ...at, account: peer, limit: PAGE, cursor: cursor || null }),
@@ -48,15 +54,15 @@ export async function accountDetail(store, peer, cursor = "") {
     panel("Credits", h("p", { class: "id" }, peer), figures([
       ["free", credits(found?.free)], ["bonded", credits(found?.bonded)],
       ["locked", credits(found?.locked)], ["escrow", credits(found?.escrow)],
-      ["score", score(rating?.score_ppm)], ["direct work", directScore(store, peer)],
-      ["", rating?.banned ? state("banned") : null],
+      ["reputation", describeScore({ ...standings[0], banned: rating?.banned ?? standings[0].banned })],
       ["member of", committees.length ? foreignList(committees.map((item) => item.name)) : "no committee"],
     ].filter(([name, value]) => name || value)), unbondings(found), nameForm(store, peer)),
     proven ? entryProof(store, proven.position, "A file that proves the newest certified entry about this account " +
       `(${words(proven.fact.kind)}, entry ${proven.position}); older ones are listed below.`)
       : panel("Proof", h("p", { class: "soft" }, "No fact about it is certified yet.")),
     panel("Bonded stake", lineChart("Bonded credits", store.stakes(peer), whole, short)),
-    panel("Reputation", lineChart("Score", store.reputations(peer), score, short)),
+    panel("Reputation", reputationChart(store, standings)),
+    wide("Who vouches for it", opinionTable(standings[0])),
     held.cells.length ? wide("Cells", table("Named values, replicated to all members", [
       ["name", (row) => foreign(row.name)], ["value", (row) => foreign(row.text ?? row.base64)],
       ["revision", (row) => row.revision, true], ["written by", (row) => account(row.holder)],

@@ -11,7 +11,7 @@ export async function actors() {
   const rows = deployments.flatMap((each) => each.groups.map((group, number) => ({ ...each, ...group, number })));
   const figure = (name) => (row) => (row.holder ? credits(row[name]) : null);
   return [h("h1", {}, "Actors"), h("div", { class: "grid" },
-    wide("Deployments", table("One row for each group of actors", [
+    wide("Deployments", table("Groups of actors", [
       ["name", (row) => foreign(row.name)], ["owner", (row) => account(row.owner)],
       ["runs on", place], ["copies", copies], ["messages a minute", figure("per_minute"), true],
       ["backlog", figure("backlog"), true], ["awake", figure("awake"), true],

@@ -9,13 +9,13 @@ export async function calls() {
   return [h("h1", {}, "Calls"),
     h("p", {}, `Since the node started: ${spent.toFixed(3)} credits spent, ${earned.toFixed(3)} earned.`),
     h("div", { class: "grid" },
-      wide("Tabs", table("One row for each tab", [
+      wide("Tabs", table("Tabs", [
         ["this node", (row) => (row.role === "buyer" ? "buys from" : "sells to")],
         ["peer", (row) => account(row.peer)], ["calls", (row) => credits(row.calls), true],
         ["used", (row) => row.total.toFixed(3), true], ["unspent", (row) => (row.cover - row.total).toFixed(3), true],
         ["under way", (row) => credits(row.under_way), true],
       ], tabs, "none: the first call opens one", (row) => `${row.role}/${row.peer}`)),
-      wide("Sellers", table("One row for each seller that this node has asked", [
+      wide("Sellers", table("Those that this node has asked", [
         ["name", (row) => foreign(capabilityTitle(row.name))], ["seller", (row) => account(row.peer)], ["price", price],
         ["first byte", (row) => (row.first_byte_ms ? `${row.first_byte_ms.toFixed(0)} ms` : null), true],
         ["note", (row) => foreign(row.note)],

@@ -32,7 +32,7 @@ export function consensus(store) {
       ["seen", (row) => time(row.seen_ms)], ["epoch", (row) => row.epoch, true],
       ["view", (row) => row.view, true], ["primary", (row) => account(row.primary)],
     ], [...store.views].reverse())),
-    panel("Committees", table("Committees that this node knows of", [
+    panel("Committees", table("Committees", [
       ["name", (row) => row.name], ["state", (row) => row.state], ["this node", (row) => row.role],
       ["members", (row) => row.members.length, true],
     ], store.committees)),

@@ -20,7 +20,7 @@ export async function invite(store) {
       "your node pays at once. If it expires unused or you revoke it, they return, less a fee."),
     h("div", { "data-keep": true, "data-key": "invitation" }, invitationForm(own), h("div", { id: "secret", tabindex: -1 })),
     h("p", { class: "soft" }, "For another machine of your own: ", h("code", {}, "econode invite --mine"))),
-    panel("Your invitations", table("Invitations, newest first", [
+    panel("Your invitations", table("Invitations", [
       ["invitation", (row) => [h("code", {}, row.id.slice(0, 8)), row.machines ? " for your own machines" : null]],
       ["state", (row) => state(row.state)], ["credits", (row) => credits(row.credits), true],
       ["made", (row) => time(row.created_ms)], ["expires", (row) => (row.state === "open" ? time(row.expires_ms) : null)],

@@ -27,7 +27,7 @@ export async function jobs(store, cursor = "") {
 }
 
 export function jobTable(store, rows) {
-  return table("Jobs, newest first", [
+  return table("Jobs", [
     ["job", (row) => h("a", { href: `#/job/${row.id}` }, foreign(jobTitle(row)))],
     ["state", (row) => [jobState(row), " ", why(row)]], ["on", nameMachines], ["done", progress], ["time left", timeLeft],
     ["paid", jobCost, true], ["begun", (row) => time(row.created_ms)],

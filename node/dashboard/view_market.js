@@ -1,34 +1,41 @@
 // The market: prices, who offers what, auctions and variables; and one market in detail.
 
 import { get } from "./api.js";
+import { auctionList } from "./awards.js";
 import { lineChart } from "./charts.js";
-import { account, auction, credits, entry, figures, foreign, h, link, panel, score, state, table, task, time, wide,
+import { account, auction, credits, entry, figures, foreign, h, link, panel, price, score, state, table, task, time, wide,
   words } from "./dom.js";
 import { factTable, timeline } from "./facts.js";
 
-const AWARDS_SHOWN = 20;
+const AWARDS_SHOWN = 10;
 const HISTORY = 200;
 const whole = (value) => credits(Math.round(value));
 
-export function market(store) {
+export async function market(store) {
   const open = store.tasks.filter((item) => ["opened", "bidding"].includes(item.state));
-  const awards = store.recent.filter((item) => item.fact.kind === "awarded").slice(0, AWARDS_SHOWN);
+  const { awards } = await get("/v1/awards", { limit: AWARDS_SHOWN });
   const now = { name: (id) => store.nameCapability(id), now_ms: store.status.agreed_time_ms };
   return [h("h1", {}, "Market"), h("div", { class: "grid" },
-    panel("Prices paid", lineChart("Price of awarded tasks by capability", store.prices, whole, now)),
-    panel("Posted prices", lineChart("Posted price by capability", store.posted, whole, now)),
+    wide("Commands, functions and models", directTable(store.directPrices)),
+    wide("Recent auctions", auctionList(store, awards, AWARDS_SHOWN)),
+    store.prices.size ? panel("Prices paid for tasks", lineChart("Price of awarded tasks by capability", store.prices, whole, now)) : null,
+    store.posted.size ? panel("Posted prices of tasks", lineChart("Posted price by capability", store.posted, whole, now)) : null,
     wide("Capabilities", marketTable(store)),
-    wide("Auctions", auctionTable(store)),
+    wide("Auctions of other goods", auctionTable(store)),
     wide("Variables", variableTable(store)),
-    panel("Under auction", table("Tasks open for bids", [
+    wide("Tasks open for bids", table("Tasks open for bids", [
       ["task", (row) => task(row.id)], ["state", (row) => state(row.state)],
       ["budget", (row) => credits(row.budget), true], ["round", (row) => row.round, true],
-    ], open, "no task waits for bids", (row) => row.id)),
-    panel("Awards", table("Newest awards", [
-      ["task", (row) => task(row.fact.task)], ["winner", (row) => account(row.fact.winner)],
-      ["bid", (row) => credits(row.fact.bid), true], ["paid", (row) => credits(row.fact.price), true],
-      ["time", (row) => time(row.time_ms)],
-    ], awards, "nothing was awarded yet", (row) => row.fact.task)))];
+    ], open, "no task waits for bids", (row) => row.id)))];
+}
+
+function directTable(prices) {
+  const span = (values) => (values.length ? [...new Set([Math.min(...values), Math.max(...values)].map(price))].join(" to ") : null);
+  return table("Prices", [
+    ["work", (row) => (row.kind === "model" ? ["model ", foreign(row.name)] : `${row.kind}s`)],
+    ["sellers ask", (row) => span(row.asks), true], ["your recent awards", (row) => span(row.recent), true],
+    ["credits per", (row) => row.unit],
+  ], prices, "No partner offers any now.", (row) => `${row.kind}/${row.name}`);
 }
 
 function marketTable(store) {

@@ -10,7 +10,7 @@ const CHARS_SHOWN = 400;
 export async function memory() {
   const { spaces } = await get("/v1/spaces");
   return [h("h1", {}, "Memory"), h("div", { class: "grid" },
-    wide("Spaces", table("The spaces of notes that this node holds", [
+    wide("Spaces", table("Spaces", [
       ["name", (row) => link(`space/${encodeURIComponent(row.name)}`, row.name)], ["kind", (row) => row.kind],
       ["role", (row) => row.role], ["members", (row) => credits(row.members.length), true],
       ["notes", (row) => credits(row.notes), true], ["yet to arrive", (row) => credits(row.missing), true],

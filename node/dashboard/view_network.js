@@ -1,20 +1,24 @@
 // The network as this node sees it, and one entry of its log.
 
+import { lastGossiped, lastOrdered } from "./agreement.js";
 import { get } from "./api.js";
+import { auctionList } from "./awards.js";
 import { credits, entry, figures, foreign, h, link, panel, shortPeer, state, table, time, wide, words } from "./dom.js";
-import { about, factTable } from "./facts.js";
+import { about, describeMove, factTable } from "./facts.js";
 import { networkGraph } from "./network.js";
 import { entryProof } from "./proof.js";
 import { taskFlow } from "./view_tasks.js";
 
 const FACTS_SHOWN = 15;
+const AUCTIONS_SHOWN = 2;
 
 /** The nodes without any one of which the network would stop. */
 function reliance({ peers, reason }) {
   return peers.length ? `${peers.map(shortPeer).join(", ")} (${reason})` : "no single node";
 }
 
-export function network(store) {
+export async function network(store) {
+  const [gossip, { awards }] = await Promise.all([get("/v1/standings"), get("/v1/awards", { limit: AUCTIONS_SHOWN })]);
   const { status, stake, members } = store;
   return [h("h1", {}, "Network"), h("div", { class: "grid" },
     panel("Peers and connections", networkGraph(store)),
@@ -26,12 +30,14 @@ export function network(store) {
       ["view", status.view], ["credits minted", credits(stake.minted)],
       ["conserved", stake.conserved === null ? "not checked"
         : stake.conserved ? "yes" : h("span", { class: "bad" }, "NO")],
-    ])), panel("Committees", table("Committees and their load", [
+    ])), panel("Committees", table("Committees", [
       ["committee", (item) => [foreign(item.name), item.state === "standing" ? null : [" ", state(item.state)]]],
       ["members", (item) => item.members.length, true], ["workers", (item) => credits(item.workers), true],
       ["waiting", (item) => credits(item.waiting), true], ["your credits", (item) => credits(item.own_credits), true],
     ], store.committees, "none", (item) => item.id))),
-    wide("Tasks", taskFlow(store)),
+    panel("The committee last agreed on", lastOrdered(store)), panel("Gossip last brought", lastGossiped(gossip)),
+    wide("Recent auctions", auctionList(store, awards, AUCTIONS_SHOWN)),
+    Object.values(store.taskCounts).some(Boolean) ? wide("Tasks", taskFlow(store)) : null,
     wide("Recent activity", factTable("Newest facts of the committee's log",
       store.recent.slice(0, FACTS_SHOWN), store, `${members.n} members wait for work`)))];
 }
@@ -57,7 +63,5 @@ export async function entryDetail(store, text) {
 
 function moves(fact) {
   if (!fact.moves.length) return null;
-  return h("ul", { class: "moves" }, fact.moves.map((move) => h("li", {},
-    `${credits(move.amount)}: ${shortPeer(move.source)} ${move.source_bucket} → ` +
-    `${shortPeer(move.target)} ${move.target_bucket}`)));
+  return h("ul", { class: "moves" }, fact.moves.map((move) => h("li", {}, describeMove(move))));
 }

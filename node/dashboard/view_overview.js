@@ -2,11 +2,13 @@
 
 import { listAlerts } from "./alerts.js";
 import { get } from "./api.js";
+import { auctionList } from "./awards.js";
 import { capabilityTitle } from "./capabilities.js";
 import { key } from "./charts.js";
 import { account, cost, credits, duration, figures, foreign, getNames, h, link, panel, table, time, told, wide } from "./dom.js";
 import { machinesPanel } from "./machines.js";
 import { ownQueue } from "./queues.js";
+import { readStandings, reputationChart } from "./reputation.js";
 import { jobTable } from "./view_jobs.js";
 
 const HOUR_MS = 3_600_000;
@@ -17,8 +19,9 @@ const YEAR_MS = 365 * 24 * HOUR_MS;
 const BARS = [["good", "earned"], ["busy", "spent"], ["bad", "fined"]];
 
 export async function overview(store) {
-  const [own, { jobs }, { polls }, { uses, next }] = await Promise.all([get("/v1/overview"),
-    get("/v1/jobs", { limit: JOBS_READ }), get("/v1/polls"), get("/v1/usage", { limit: USES_SHOWN })]);
+  const [own, { jobs }, { polls }, { uses, next }, { awards }, { standings }] = await Promise.all([get("/v1/overview"),
+    get("/v1/jobs", { limit: JOBS_READ }), get("/v1/polls"), get("/v1/usage", { limit: USES_SHOWN }),
+    get("/v1/awards", { limit: 1 }), readStandings()]);
   if (own.counting) store.refreshSoon();
   const me = store.status.peer_id;
   const guests = ownQueue(store);
@@ -30,6 +33,8 @@ export async function overview(store) {
       machinesPanel(store),
       guests ? wide("Guests' jobs", guests) : null,
       wide("Your jobs", jobTable(store, shown), jobs.length > shown.length ? h("p", {}, link("jobs", "all jobs")) : null),
+      panel("Latest auction", auctionList(store, awards, 1), h("p", {}, link("market", "prices and earlier auctions"))),
+      panel("Reputation", reputationChart(store, standings), h("p", {}, link("accounts", "records, and who vouches for whom"))),
       panel("Credits", money(own)), panel("What you sell", selling(own, store.status)),
       wide("Who ran what", usage(uses, next)))];
 }
@@ -61,10 +66,15 @@ function concerns(store, own, jobs, polls) {
     ...failures.map((each) => item("bad", `A task failed at ${time(each.task.ended_ms)}:`,
       [foreign(capabilityTitle(each.task.capability)), ", ", told(each.task.reason)], about(each), "details")),
     ...rest(own.failed, failures, "bad", "failed within the last day", "failed"),
-    ...recent((job) => job.failed && job.state !== "cancelled")
+    ...recent((job) => job.failed && job.state !== "cancelled" && !wasWatched(job))
       .filter((job) => !failures.some(({ task }) => job.reason && task.reason.startsWith(job.reason)))
       .map((job) => item("bad", ...describeFailure(job), `job/${job.id}`, "details"))];
   return items.length ? h("ul", { class: "plain concerns" }, items) : h("p", { class: "good" }, "Nothing needs your attention.");
+}
+
+/** A single command that nobody detached has told its failure to whoever ran it. The table of jobs still has it. */
+function wasWatched({ kind, total, detached, foreign: isOthers }) {
+  return kind === "exec" && total === 1 && !detached && !isOthers;
 }
 
 /** The title and the text of the concern about a job with failures. */
@@ -117,7 +127,7 @@ function hours(sum) {
 }
 
 function usage(uses, next) {
-  return [table("Paid work, by day", [
+  return [table("Work", [
     ["day", (row) => row.day], ["partner", (row) => account(row.peer_id)],
     ["work", (row) => (row.role === "seller" ? "ran here" : "ran for you")],
     ["requests", (row) => credits(row.requests), true], ["run time", (row) => duration(Math.round(1000 * row.seconds)), true],
@@ -134,7 +144,7 @@ function selling(own, { own: trade, sharing }) {
     return h("p", { class: "soft" }, "Nothing. ", h("code", {}, "econode share on"), " sells this machine's time, and ",
       h("code", {}, "econode serve"), " sells a function, a command or a model.");
   }
-  return [table("Your offers", [
+  return [table("Offers", [
     ["offer", (row) => foreign(row.name)], ["tasks now", (row) => credits(row.tasks), true],
     ["workers busy", (row) => `${Math.min(row.runs, row.workers)} of ${row.workers}`, true],
     ["a run takes", (row) => duration(row.run_ms), true],

@@ -7,22 +7,22 @@ export async function polls() {
   const [found, rules] = await Promise.all([get("/v1/polls"), get("/v1/rules")]);
   return [h("h1", {}, "Polls"),
     h("div", { class: "grid" },
-      wide("Questions", table("One row for each poll", [
+      wide("Questions", table("Questions", [
         ["poll", (row) => row.id.slice(0, 12)], ["question", (row) => foreign(row.question)],
         ["state", (row) => (row.withdrawn ? "withdrawn" : row.state)],
         ["winner", (row) => row.winner && foreign(row.winner)],
         ["tally", (row) => foreign(row.options.map((each, at) => `${each}: ${row.tally[at]}`).join(", "))],
         ["voted", (row) => `${row.ballots + row.delegated} of ${row.voters}`, true], ["your ballot", ballot],
       ], found.polls, "none: econode poll open asks a question", (row) => row.id)),
-      wide("Proposals", table("One row for each proposed change", [
+      wide("Proposals", table("Proposals", [
         ["proposal", (row) => row.id.slice(0, 16)], ["change", change],
         ["consents", (row) => `${row.members.length} of ${row.needed}`, true],
       ], rules.proposals, "none", (row) => row.id)),
-      wide("Parameters", table("One row for each parameter that members may change", [
+      wide("Parameters", table("Members may change these", [
         ["name", (row) => row.name], ["value", (row) => credits(row.value), true],
         ["in the genesis", (row) => credits(row.genesis), true],
       ], rules.parameters, "none", (row) => row.name)),
-      wide("Allowances", table("One row for each recurring payment", [
+      wide("Allowances", table("Recurring payments", [
         ["from", (row) => (row.payer ? account(row.payer) : "the treasury")], ["to", (row) => account(row.terms.to)],
         ["at most", (row) => rate(row.terms), true],
       ], rules.allowances, "none", (row) => `${row.payer}/${row.terms.to}`)))];

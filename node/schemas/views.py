@@ -148,6 +148,7 @@ class Card(Answer, frozen=True):
     It comes from the entry at `position` of the agent's own log, whose hash is `entry`. Only the
     active bond counts. `price_hint` (the price of its cheapest task) and `addresses` are
     non-binding claims. So are the `resources` of its offer, from version 5 of the rules on.
+    `direct_score_ppm` is its score for commands, functions and models, if buyers have rated it.
     """
 
     peer_id: str
@@ -161,6 +162,7 @@ class Card(Answer, frozen=True):
     position: int
     entry: str
     resources: Machine | None = None
+    direct_score_ppm: int | None = None
 
 
 class Cards(Answer, frozen=True):

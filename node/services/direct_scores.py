@@ -54,13 +54,17 @@ class DirectScores:
         return self._masses
 
     def _compute(self) -> dict[bytes, Masses]:
+        return compute_masses(*self.read_summaries(), read_clock_ms())
+
+    def read_summaries(self) -> tuple[dict[bytes, tuple[WorkTally, ...]], dict[bytes, int]]:
+        """The tallies of each buyer that counts, this node included, and each one's allowance."""
         me = self._node.key.public
         authors = filter(self._is_rater, self._node.logs.directory.get_authors())
         raters = nlargest(RATERS_MAX, authors, key=self._count_credits)
         summaries = {rater: self._read(rater) for rater in raters}
         summaries[me] = tuple(self.own_tallies.values())
         credits = {rater: self._count_credits(rater) for rater in summaries}
-        return compute_masses(summaries, share_allowances(credits, me), read_clock_ms())
+        return summaries, share_allowances(credits, me)
 
     def _is_rater(self, account: bytes) -> bool:
         directory = self._node.logs.directory

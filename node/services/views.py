@@ -172,6 +172,7 @@ class ViewsService:
         entry = self._node.logs.replica.get_hash(offer.agent, offer.position) or b""
         agent = self._place.chain.state.books.agents.get(offer.agent)
         resources = agent.resources if agent else None
+        direct = self._node.services[DirectScores].list_masses().get(offer.agent)
         return service.Card(
             peer_id=compute_peer_id(offer.agent),
             state="good" if is_valid else invalid_state,
@@ -189,6 +190,7 @@ class ViewsService:
             position=offer.position,
             entry=entry.hex(),
             resources=service.Machine(*astuple(resources)) if resources else None,
+            direct_score_ppm=direct.score_ppm() if direct else None,
         )
 
 

@@ -6,10 +6,10 @@ from tests.browser.conftest import DESK, SHOTS
 
 __all__ = ["DESK", "PHONE", "SEARCHED", "VIEWS", "go", "read_figure", "shoot", "show"]
 
-CORE_VIEWS = ("Overview", "Jobs", "Memory", "Accounts", "Network")
+CORE_VIEWS = ("Overview", "Jobs", "Memory", "Market", "Accounts", "Network")
 VIEWS = (
     *CORE_VIEWS,
-    *("Tasks", "Calls", "Market", "Actors", "Polls", "Consensus", "Evidence"),
+    *("Tasks", "Calls", "Actors", "Polls", "Consensus", "Evidence"),
 )
 PHONE = {"width": 360, "height": 740}
 SEARCHED = re.compile("Signs of collusion in the latest|nothing stands out")

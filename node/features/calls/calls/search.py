@@ -5,6 +5,7 @@ call. A `SellerRecord` holds this buyer's experience with one seller. Prices are
 credit.
 """
 
+from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
@@ -119,6 +120,19 @@ class Search:
         ]
 
 
+class AwardListener(ABC):
+    @abstractmethod
+    def note_award(
+        self,
+        search: Search,
+        winner: SellerRecord,
+        priced: list[tuple[SellerRecord, int]],
+        is_familiar: bool,
+    ) -> None:
+        """Hear which of the `priced` sellers gets a call. `is_familiar`: the winner has served the
+        call's conversation so far."""
+
+
 class SellerFinder:
     """Chooses among a market's sellers, and gets a session and cover at the chosen one."""
 
@@ -136,6 +150,7 @@ class SellerFinder:
         self._prepayments = prepayments
         self._collector = collector
         self._spending = spending
+        self._listeners = node.services.list_of(AwardListener)
         self._conversations: dict[bytes, bytes] = {}
         """The seller that last answered in each conversation."""
 
@@ -196,6 +211,8 @@ class SellerFinder:
         needs_cover = not (deal.tab.credit or self._is_free(record))
         if self._deals.nursery and needs_cover and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, price_max, self._deals.nursery)
+        for listener in self._listeners:
+            listener.note_award(search, record, priced, record.seller == previous_seller)
         return deal, record, price_max
 
     def _list_priced(self, search: Search, now_ms: int) -> list[tuple[SellerRecord, int]]:

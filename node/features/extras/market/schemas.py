@@ -11,6 +11,7 @@ import msgspec
 
 from crdt.facts.market import PPM, VariableTerms
 from node.schemas.answer import Answer, FactDocument
+from node.schemas.direct_prices import DirectPrice
 
 HISTORY_MAX = 1_000
 POSITIONS_SCREENED_MAX = 20_000
@@ -41,11 +42,13 @@ class MarketPrice(Answer, frozen=True):
 
 class MarketPrices(Answer, frozen=True):
     """The current prices of every kind of task that is on offer or has been sold, sorted by
-    name."""
+    name. Each page for the network's first committee also has the prices of `direct` work:
+    commands, functions and models."""
 
     agreed_time_ms: int
     prices: tuple[MarketPrice, ...]
     next: str | None = None
+    direct: tuple[DirectPrice, ...] = ()
 
 
 class PricePoint(Answer, frozen=True):

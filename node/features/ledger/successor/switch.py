@@ -32,7 +32,7 @@ KEPT_FILES = (
     *("router.asked", "share.asked", "names.json", "memory.sqlite3", "invitations.json"),
     *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
     *("sales.json", "recent-sellers.json", "model-keys.json", "hooks.sqlite3"),
-    *("machines.json", "machines.ticket"),
+    *("machines.json", "machines.ticket", "awards.json", "score-history.json"),
 )
 """The features' files that stay valid. All their others belong to the former network."""
 _REPLACED_FILES = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")

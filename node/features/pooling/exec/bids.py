@@ -99,12 +99,11 @@ class Bids:
         return sorted(self._node.avoided.intersection(self._read_prices()))[:QUOTED_SELLERS_MAX]
 
     def recall(self, name: str) -> CommandBids | None:
-        """The bids among which the seller of the latest job with this name was chosen."""
+        """The latest bids for a job with this name. Those for jobs that move have no name."""
         return self._latest.get(name)
 
     def _remember(self, wish: Wish | None, bids: CommandBids) -> CommandBids:
-        if wish is not None:
-            put_newest(self._latest, wish.name, bids, REMEMBERED_MAX)
+        put_newest(self._latest, wish.name if wish else "", bids, REMEMBERED_MAX)
         return bids
 
     async def collect(

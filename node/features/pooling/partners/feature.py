@@ -3,19 +3,40 @@ count the work sold to and bought from each.
 """
 
 from node.feature import Feature
-from node.features.pooling.partners import usage
+from node.features.pooling.partners import awards, score_history, usage
 from node.features.pooling.partners.arrivals import Arrivals
 from node.features.pooling.partners.avoiding import AvoidingSweeps
 from node.features.pooling.partners.handlers import PartnerHandlers
 from node.features.pooling.partners.links import PartnerLinks
 from node.features.pooling.partners.pool import PoolView
+from node.features.pooling.partners.prices import DirectPrices
 from node.features.pooling.partners.service import Partners
+from node.features.pooling.partners.standings import StandingView
 
 FEATURE = Feature(
     handlers=PartnerHandlers,
-    per_node=(Partners, PartnerLinks, PoolView, Arrivals, usage.UsageBook, AvoidingSweeps),
+    per_node=(
+        Partners,
+        PartnerLinks,
+        PoolView,
+        Arrivals,
+        usage.UsageBook,
+        AvoidingSweeps,
+        score_history.ScoreHistory,
+        StandingView,
+        awards.AwardBook,
+        DirectPrices,
+    ),
     per_committee=(usage.TaskCounter,),
-    files={usage.FILE: usage.FILE_BYTES_MAX},
-    on_cut={usage.FILE: usage.UsageBook},
+    files={
+        usage.FILE: usage.FILE_BYTES_MAX,
+        score_history.FILE: score_history.FILE_BYTES_MAX,
+        awards.FILE: awards.FILE_BYTES_MAX,
+    },
+    on_cut={
+        usage.FILE: usage.UsageBook,
+        score_history.FILE: "the scores were as this node saw them",
+        awards.FILE: "no ledger records these auctions",
+    },
     works_light=True,
 )

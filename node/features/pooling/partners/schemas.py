@@ -1,8 +1,9 @@
-"""The API's responses about the pool's machines, and the work sold to and bought from each."""
+"""The API's responses about the pool's machines: their work, their records and their bids."""
 
 from typing import Literal
 
 from node.schemas.answer import Answer
+from node.schemas.direct_prices import PriceUnit, WorkKind
 
 
 class Use(Answer, frozen=True):
@@ -66,3 +67,109 @@ class Pool(Answer, frozen=True):
 
     machines: tuple[PoolMachine, ...]
     count: int
+
+
+class Opinion(Answer, frozen=True):
+    """One buyer's counts of a seller's commands, functions and calls, halved every 30 days.
+
+    Nobody can verify another buyer's counts. `good` and `bad` are the weights, in millionths of a
+    call, with which they enter the seller's score at this node.
+    """
+
+    peer_id: str
+    delivered: int
+    failed: int
+    wrong: int
+    good: int
+    bad: int
+
+
+class Standing(Answer, frozen=True):
+    """An account's record as a seller, as this node sees it. `record` says it in words.
+
+    `score_ppm` weighs its bids for commands, functions and models, and `task_score_ppm` those for
+    auctioned tasks. Each is null until it has done such work; with neither, it is `new`.
+
+    `opinions` are those of this node and of the weightiest of the `buyers` who have rated it.
+    `history` has the time and the value of each change of `score_ppm` that this node has seen, if
+    it was asked for. A light node knows neither `bonded` nor `task_score_ppm`.
+    """
+
+    peer_id: str
+    name: str | None
+    this_node: bool
+    new: bool
+    record: str
+    score_ppm: int | None
+    task_score_ppm: int | None
+    bonded: int | None
+    banned: bool
+    avoided: bool
+    buyers: int
+    opinions: tuple[Opinion, ...]
+    history: tuple[tuple[int, int], ...] = ()
+
+
+class GossipedLog(Answer, frozen=True):
+    """This node's copy of one account's signed log.
+
+    `topics` name what its author has published, the newest first. `time_ms` is when it claims to
+    have published the first of them. A `forked` log had two versions, and is ignored.
+    """
+
+    peer_id: str
+    entries: int
+    time_ms: int | None
+    topics: tuple[str, ...]
+    forked: bool
+
+
+class Standings(Answer, frozen=True):
+    """The records of the first of `count` accounts, the best first, and the gossip behind them.
+
+    `logs` are the most recently changed ones of the `log_count` that this node holds.
+    """
+
+    standings: tuple[Standing, ...]
+    count: int
+    logs: tuple[GossipedLog, ...]
+    log_count: int
+
+
+class AwardBid(Answer, frozen=True):
+    """One seller's bid, in credits for the award's `unit`. If it made none, `obstacle` says why.
+
+    `score_ppm` was its reputation then. `wait_s` and `idle_cores` are stated only for commands.
+    """
+
+    peer_id: str
+    won: bool
+    price: float | None = None
+    score_ppm: int | None = None
+    wait_s: int | None = None
+    idle_cores: int | None = None
+    obstacle: str = ""
+
+
+class Award(Answer, frozen=True):
+    """One choice of a seller by this node, with all bids and the `reason`.
+
+    A sweep or an Executor is one award, which several sellers may win. The calls of a model or a
+    capability that go to one seller within ten minutes are one too; `purchases` counts them, and
+    the bids are those for the first. `name` is that of the model, the capability or the `job`.
+    """
+
+    time_ms: int
+    kind: WorkKind
+    name: str
+    job: str | None
+    unit: PriceUnit
+    reason: str
+    bids: tuple[AwardBid, ...]
+    purchases: int = 1
+
+
+class Awards(Answer, frozen=True):
+    """This node's latest awards of commands, functions and calls, the newest first."""
+
+    awards: tuple[Award, ...]

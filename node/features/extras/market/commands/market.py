@@ -1,6 +1,7 @@
 """`econode market` shows task prices, halts of trading after abnormal prices, and signs of
 collusion among bidders."""
 
+from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING, Annotated
 
@@ -22,6 +23,7 @@ from node.text.amounts import format_range
 
 if TYPE_CHECKING:
     from node.features.extras.market.schemas import MarketPrice, ScreenEvidence
+    from node.schemas.direct_prices import DirectPrice
 
 LIMIT_MAX = 1_000
 POSITIONS_MAX = 20_000
@@ -92,6 +94,23 @@ def _wishes(
         hint(f"these are {len(rows)} of {found.total} wishes: raise --limit", json)
 
 
+def _render_direct(prices: "Sequence[DirectPrice]") -> list[str]:
+    def format_span(values: Sequence[float]) -> str:
+        ends = (f"{end:,.2f}".removesuffix(".00") for end in (min(values), max(values)))
+        return " to ".join(dict.fromkeys(ends))
+
+    rows = [
+        (
+            f"model {price.name}" if price.kind == "model" else f"{price.kind}s",
+            format_span(price.asks) if price.asks else "",
+            format_span(price.recent) if price.recent else "",
+            price.unit,
+        )
+        for price in prices
+    ]
+    return render_table(("work", "asks", "your recent awards", "credits per"), rows) if rows else []
+
+
 @app.command("prices")
 def prices(
     capability: Annotated[
@@ -105,9 +124,9 @@ def prices(
     home: HomeOption = None,
     json: JsonOption = False,
 ) -> None:
-    """Show the prices that nodes ask for running tasks, and the prices of recent tasks.
+    """Show what tasks, commands, functions and models cost, as asked and as recently awarded.
 
-    Asking prices are for a small input; `econode task plan --input FILE` shows them for a given
+    Tasks' prices are for a small input; `econode task plan --input FILE` shows them for a given
     file. With a CAPABILITY (a kind of task), shows the history of its posted price: a guide price
     that follows demand and binds nobody.
 
@@ -131,7 +150,10 @@ def prices(
                 )
                 for item in found.prices
             ]
-            show(found, json, lambda: render_table(names, rows) if rows else ["nothing is offered"])
+            tasks = render_table(names, rows) if rows else []
+            direct = _render_direct(found.direct)
+            gap = [""] if tasks and direct else []
+            show(found, json, lambda: [*tasks, *gap, *direct] or ["nothing is offered"])
             return
         history = client.market.price_history(capability, limit)
     head = ("position", "time", "price", "before", "agreements", "room", "used", "intervals")

@@ -1,0 +1,70 @@
+"""Prints sellers' records and bonds, for `econode peers` and `econode reputation`."""
+
+from collections.abc import Sequence
+from typing import TYPE_CHECKING
+
+from node.commands.common import hint, render_table
+from node.problem import Problem
+
+if TYPE_CHECKING:
+    from node.client.client import NodeClient
+    from node.features.pooling.partners.schemas import Standing
+
+_PPM = 1_000_000
+
+
+def fetch_standings(client: "NodeClient", account: str | None = None) -> Sequence["Standing"]:
+    """The standings of all accounts, or of one. Raises Problem."""
+    from node.features.pooling.partners import routes
+
+    try:
+        return client.call(routes.STANDINGS, account=account).standings
+    except Problem as problem:
+        if problem.status != 404:
+            raise
+    hint("the running node has an older release; restart it to see sellers' records", False)
+    return ()
+
+
+def render_standings(title: str, standings: Sequence["Standing"]) -> list[str]:
+    rows = [
+        (standing.peer_id, _describe_score(standing), _describe_bond(standing), standing.record)
+        for standing in standings
+    ]
+    return render_table((title, "reputation", "bond", "record"), rows)
+
+
+def render_opinions(standing: "Standing") -> list[str]:
+    """The sum behind the score for commands, functions and models."""
+    title = "commands, functions and models"
+    if standing.score_ppm is None:
+        return [f"{title}: no buyer has rated it"]
+    head = ("buyer", "delivered", "failed", "wrong", "counts as good", "counts as bad")
+    rows = [
+        (x.peer_id, x.delivered, x.failed, x.wrong, f"{x.good / _PPM:.2f}", f"{x.bad / _PPM:.2f}")
+        for x in standing.opinions
+    ]
+    lines = render_table(head, rows)
+    if omitted := standing.buyers - len(rows):
+        lines.append(f"and {omitted} more, with less weight")
+    lines.append(f"score = good / (good + bad + 1) = {_format_score(standing.score_ppm)}")
+    return [f"{title}: {standing.record}", *(f"  {line}" for line in lines)]
+
+
+def _describe_score(standing: "Standing") -> str:
+    parts = ["banned"] * standing.banned + ["avoided"] * standing.avoided + ["new"] * standing.new
+    if standing.score_ppm is not None:
+        parts.append(_format_score(standing.score_ppm))
+    if standing.task_score_ppm is not None:
+        parts.append(f"{_format_score(standing.task_score_ppm)} for tasks")
+    return ", ".join(parts)
+
+
+def _format_score(score_ppm: int) -> str:
+    return f"{100 * score_ppm / _PPM:.0f} %"
+
+
+def _describe_bond(standing: "Standing") -> str:
+    if standing.bonded is None:
+        return "not known"
+    return f"{standing.bonded:,} credits" if standing.bonded else "none"
