@@ -19,16 +19,20 @@ export function auctionList(store, awards, count) {
 function directAuction({ time_ms, kind, name, job, unit, reason, bids, purchases }) {
   const winners = bids.filter((bid) => bid.won).map((bid) => bid.peer_id);
   const subject = job ? link(`job/${job}`, name || job.slice(0, 12)) : foreign(name);
-  const forCommands = [["starts", (bid) => (bid.wait_s ? `in ${duration(1000 * bid.wait_s)}` : bid.wait_s === 0 ? "at once" : null)],
-    ["idle cores", (bid) => bid.idle_cores, true]];
   return entry(`${time_ms}/${job ?? name}`, [h("b", {}, KINDS[kind]), " ", subject,
     !job && purchases > 1 ? `, ${credits(purchases)} times` : null], time_ms, winners, told(reason),
-  table("Bids", [
-    ["bidder", (bid) => bidder(bid.peer_id, bid.won)], [`credits per ${unit}`, (bid) => price(bid.price), true],
-    ["reputation", (bid) => (bid.score_ppm === 0 ? "none yet" : percent(bid.score_ppm)), true],
-    ...(kind === "command" ? forCommands : []),
+  table(`Prices in credits per ${unit}`, [
+    ["bidder", (bid) => bidder(bid.peer_id, bid.won)], ["price", (bid) => price(bid.price), true],
+    ["reputation", (bid) => (bid.score_ppm === 0 ? "none" : percent(bid.score_ppm)), true],
+    ...(kind === "command" ? [["starts", describeStart]] : []),
   ], bids.filter((bid) => !bid.obstacle), "", (bid) => bid.peer_id),
   bids.filter((bid) => bid.obstacle).map((bid) => h("p", { class: "soft" }, "No bid of ", account(bid.peer_id), ": ", told(bid.obstacle))));
+}
+
+function describeStart({ wait_s, idle_cores }) {
+  if (wait_s === null) return null;
+  if (wait_s) return `in ${duration(1000 * wait_s)}`;
+  return `at once, ${credits(idle_cores)}\u00a0idle\u00a0${idle_cores === 1 ? "core" : "cores"}`;
 }
 
 function taskAuction(store, { time_ms, fact }) {

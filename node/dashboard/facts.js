@@ -6,7 +6,7 @@ const PEERS = ["winner", "executor", "bidder", "party", "agent", "account", "off
   "requester", "opener", "sponsor", "to"];
 const AMOUNTS = ["bid", "price", "former", "amount", "budget", "reward", "slashed"];
 const BUCKETS = { free: "free credits", bonded: "bond", locked: "deposits", escrow: "prepayments" };
-const COMMON = { treasury: "the treasury", burned: "nobody (burned)", transit: "another committee", mint: "the mint" };
+const COMMON = { treasury: "the treasury", burned: "nobody (burned)", transit: "another committee", minted: "the mint" };
 const TEXTS = ["name", "outcome", "reason", "delivery"];
 
 /** What a fact is about, as nodes. `grade` replaces its own. */
@@ -27,10 +27,11 @@ export function about(fact, store, grade = null) {
   if (typeof fact.value === "number") parts.push(`value ${fact.value} `);
   for (const name of TEXTS) if (fact[name]) parts.push(`${name} `, foreign(words(String(fact[name]))), " ");
   if (fact.grade) parts.push(state(grade ?? fact.grade));
-  return parts.length ? parts : payments(fact);
+  const isBareAmount = parts.length === 1 && typeof fact.amount === "number" && fact.moves.length;
+  return parts.length && !isBareAmount ? parts : payments(fact);
 }
 
-/** Who pays, of a fact that says nothing else. */
+/** Who pays, of a fact that says nothing else, or only an amount. */
 function payments(fact) {
   return fact.moves.map((move) => h("div", {}, describeMove(move)));
 }

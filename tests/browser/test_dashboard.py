@@ -49,7 +49,7 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     assert sum("this node" in name for name in names) == 1
     assert len(names) == len(network.nodes[0].client.members().members)
     assert page.locator("main svg line").count() == len(network.nodes[0].client.peers().peers)
-    committees = page.get_by_role("region", name="Committees and their load").locator("tbody tr")
+    committees = page.get_by_role("region", name="Committees").locator("tbody tr")
     assert [row.locator("td").first.inner_text() for row in committees.all()] == ["main", "work"]
     page.select_option("#committee", "work")
     page.wait_for_function(
@@ -108,6 +108,9 @@ def test_the_market_shows_prices_variables_and_both_kinds_of_auctions(network, s
     assert row.locator("td").nth(1).inner_text() == str(price.price)
     for wanted in ("gpu-hour", "desk", "rate"):
         assert wanted in text
+    auction = page.locator(".auctions > li").first
+    assert "it is paid" in auction.inner_text()
+    assert auction.locator("tbody tr").count() > auction.locator(".tag").count() == 1
     row.locator("a").first.click()
     page.wait_for_function(
         "() => document.querySelector('h1').textContent.startsWith('Market of count')"

@@ -113,7 +113,7 @@ def test_how_long_will_my_job_take(network, own, open_page):
     with ThreadPoolExecutor(1) as thread:
         job = thread.submit(lambda: list(own.map("double", inputs, name="thumbnails")))
         try:
-            row = page.get_by_role("region", name="Jobs, newest first").locator("tbody tr").first
+            row = page.get_by_role("region", name="Jobs", exact=True).locator("tbody tr").first
             row.get_by_text("9 of 10").wait_for()
             assert re.search(r"running.*about \d+ s", row.inner_text(), re.DOTALL)
             shoot(page, "owner", whole=False)

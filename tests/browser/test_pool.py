@@ -96,6 +96,28 @@ def test_the_owner_watches_cancels_pauses_and_invites(buyer, command, open_page)
     assert line not in page.content()
 
 
+def test_a_command_is_seen_in_the_market_and_in_its_sellers_record(lab, open_page, tmp_path):
+    user = User(lab, tmp_path)
+    user.sh("sleep 0.1; : '<i>'")
+    user.type("exec", "-y", "--", "pyhton", code=125)
+    page = open_page(PHONE)
+    page.get_by_text("Nothing needs your attention").wait_for()
+    show(page, "Market")
+    auction = page.locator(".auctions > li").first.inner_text()
+    assert all(text in auction for text in ("<i>", "it is the only bidder", "won", "core-hour"))
+    assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+    show(page, "Accounts")
+    seller, founder = page.get_by_role("region", name="Sellers").locator("tbody tr").all()
+    assert "delivered for you" in seller.inner_text()
+    assert seller.locator("[data-title='vouched for by'] a").count() == 1
+    assert founder.locator(".tag").inner_text() == "new"
+    assert page.locator("figure:has(svg[aria-label^=Score]) .legend li").count() == 1
+    assert page.get_by_role("region", name="After entry").locator("tbody tr").count() == 2
+    show(page, "Network")
+    page.get_by_text("ratings of sellers").wait_for()
+    assert page.locator(".flow").count() == 0
+
+
 @pytest.mark.full
 def test_an_invitation_is_paid_once_although_its_response_is_lost(buyer, open_page):
     def garble(route):

@@ -715,3 +715,76 @@ def test_both_owners_learn_that_containers_do_not_work(lab, user, tmp_path):
         "seller", lambda x: any(map(has_remedy, x.ask("GET", "/v1/status")["warnings"])), "warn"
     )
     wait_until(lambda: has_remedy(user.sh("true", code=125)[1]), "the remedy", 60)
+
+
+def test_a_command_shows_in_awards_prices_and_its_sellers_record(lab, user):
+    user.sh("sleep 0.1; : secret", "--on", seller := lab.peer_ids["seller"])
+    with lab.connect("buyer") as node:
+        award = node.ask("GET", "/v1/awards")["awards"][0]
+        prices = {x["kind"]: x for x in node.ask("GET", "/v1/market/prices")["direct"]}
+        sold, founder = node.ask("GET", "/v1/standings?history=true")["standings"]
+        seen = {}
+        for may in ("read", "trade"):
+            token = node.ask("POST", "/v1/tokens", body={"name": f"awards-{may}", "may": may})
+            url = Home(lab.folder / "buyer").find_dashboard().partition("#")[0]
+            headers = {"authorization": f"Bearer {token['secret']}"}
+            seen[may] = httpx.get(f"{url}v1/awards", headers=headers, trust_env=False).json()
+    (bid,) = award["bids"]
+    assert (award["reason"], bid["peer_id"], bid["won"]) == ("you chose it", seller, True)
+    assert "secret" in award["name"]
+    assert seen["read"]["awards"][0] == award | {"name": ""}
+    assert seen["trade"]["awards"] == []
+    assert prices["command"]["recent"][0] == bid["price"] >= prices["command"]["asks"][0] > 0
+    assert [x["peer_id"] for x in sold["opinions"]] == [lab.peer_ids["buyer"]]
+    assert sold["history"][-1][1] == sold["score_ppm"] > 0
+    assert (founder["new"], founder["task_score_ppm"]) == (True, None)
+    assert re.search(r"\d+ % .* credits .*\d+ delivered for you", user.type("peers")[0])
+
+
+def test_an_avoided_seller_gets_no_work_but_gives_up_its_results(lab, user):
+    job = user.sh("echo done > earlier.txt", "--detach")[0].strip()
+    user.type("peers", "--avoid", seller := lab.peer_ids["seller"])
+    remedy = f"econode peers --unavoid {seller}"
+    try:
+        assert "avoided" in user.type("peers", "--rights")[0]
+        assert remedy in user.sh("true", code=125)[1]
+        assert remedy in user.sh("true", "--on", seller, code=125)[1]
+        with lab.connect("buyer") as node:
+            with pytest.raises(econode.Error, match="avoids it"):
+                node.ask("POST", "/v1/commands", body={"argv": ["true"]})
+            with pytest.raises(econode.Error, match="avoided") as refused:
+                node.plan("native-accepted")
+            assert remedy in refused.value.remedy
+        user.type("job", "wait", job)
+        user.type("job", "fetch", job)
+        assert (user.folder / "earlier.txt").read_text() == "done\n"
+    finally:
+        user.type("peers", "--unavoid", seller)
+    user.sh("true")
+    assert "not on the list" in user.type("peers", "--unavoid", seller, code=1)[1]
+
+
+@pytest.mark.full
+def test_avoidance_awards_and_scores_outlast_a_restart(lab, user):
+    def read(node):
+        standing = node.ask("GET", "/v1/standings?history=true")["standings"][0]
+        return standing["avoided"], standing["history"], node.ask("GET", "/v1/awards")
+
+    user.sh("sleep 0.1")
+    user.type("peers", "--avoid", seller := lab.peer_ids["seller"])
+    try:
+        with lab.connect("buyer") as node:
+            _, history, awards = read(node)
+        stop_all([lab.nodes.pop("buyer")])
+        lab.start("buyer")
+        lab.wait_trading("buyer")
+        with lab.connect("buyer") as node:
+            is_avoided, later_history, later_awards = read(node)
+            assert (is_avoided, later_history[: len(history)]) == (True, history)
+            assert later_awards == awards
+            with econode.Executor(node=node, local=1) as executor:
+                assert list(executor.map(abs, range(-50, 0))) == list(range(50, 0, -1))
+            assert read(node)[2] == awards
+        assert "avoids it" in user.sh("true", code=125)[1]
+    finally:
+        user.type("peers", "--unavoid", seller)

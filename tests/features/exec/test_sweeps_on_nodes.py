@@ -115,6 +115,51 @@ def test_an_attended_sweep_leaves_a_busy_seller_and_takes_in_a_late_one(night, u
     user.type("job", "cancel", blocker)
 
 
+@pytest.fixture
+def avoid(night):
+    """A function that avoids a seller until the test ends."""
+    avoided = []
+
+    def avoid_(peer):
+        night.lab.type("buyer", "peers", "--avoid", peer)
+        avoided.append(peer)
+
+    yield avoid_
+    for peer in avoided:
+        night.lab.type("buyer", "peers", "--unavoid", peer)
+
+
+def test_a_sweep_under_way_deals_nothing_more_to_an_avoided_seller(night, user, gates, avoid):
+    ids = night.lab.peer_ids
+    (user.folder / "inputs").write_text("\n".join(f"v{number}" for number in range(10)))
+    user.variables["PATH"] = ""  # without the program, this machine takes no input
+    sweep = user.start("exec", "-y", "--each", "inputs", "--", "sh", "-c", SCRIPT)
+    wait_until(lambda: len(gates.list_waiting("v")) == 4, "two inputs at each seller", 60)
+    avoid(ids["one"])
+    wait_until(lambda: gates.open("v") or sweep.poll() is not None, "its end", 90)
+    assert sweep.returncode == 0
+    assert [gates.count_starts("v", name).total() for name in NAMES[1:]] == [2, 8]
+    (award,) = night.ask("buyer", "/v1/awards?limit=1")["awards"]
+    assert {bid["peer_id"] for bid in award["bids"] if bid["won"]} == {ids["one"], ids["two"]}
+
+
+def test_a_waiting_job_leaves_an_avoided_seller(night, user, blockers, avoid):
+    job = start(user, "true")
+    first = show(user, job, "command")[0]["seller"]
+    (other,) = set(blockers) - {first}
+    avoid(first)
+    user.type("job", "cancel", blockers[other])
+    user.type("job", "wait", job)
+    assert show(user, job, "command")[0]["seller"] == other
+    (award,) = night.ask("buyer", "/v1/awards?limit=1")["awards"]
+    assert "still waiting at another seller" in award["reason"]
+    assert [(x["won"], "avoids it" in x["obstacle"]) for x in award["bids"]] == [
+        (True, False),
+        (False, True),
+    ]
+    user.type("job", "fetch", job)
+
+
 def test_the_time_limit_of_an_attended_sweep_holds_on_every_machine(user):
     words = "--each", "-", "--time", "1s", "--cores", "2"
     out, text = user.sh("echo x; sleep 600", *words, given=b"1\n2\n3", code=1)

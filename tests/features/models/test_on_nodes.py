@@ -135,6 +135,24 @@ def test_the_owner_sees_its_model_and_is_warned_while_the_server_refuses(network
     wait_until(lambda: not list_warnings(), "its end")
 
 
+def test_a_models_calls_are_recorded_and_stop_at_an_avoided_seller(network, sell):
+    name, buyer, seller = sell(1).name, network.nodes[0], network.nodes[1].peer_id
+    with connect(buyer, name) as client, econode.connect(buyer.home.path) as node:
+        chat(client, name)
+        award = node.ask("GET", "/v1/awards")["awards"][0]
+        assert (award["kind"], award["name"]) == ("model", name)
+        assert [(x["peer_id"], x["price"]) for x in award["bids"]] == [(seller, 4_000)]
+        (price,) = (x for x in node.ask("GET", "/v1/market/prices")["direct"] if x["name"] == name)
+        assert price["asks"] == price["recent"] == [4_000]
+        buyer.econode("peers", "--avoid", seller)
+        try:
+            with pytest.raises(openai.NotFoundError, match=f"--unavoid {seller}"):
+                chat(client, name)
+        finally:
+            buyer.econode("peers", "--unavoid", seller)
+        chat(client, name)
+
+
 def test_errors_have_the_form_of_that_api(network, sell):
     server, before = sell(1), wait_agreed(network)
     name = server.name

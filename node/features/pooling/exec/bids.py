@@ -210,7 +210,7 @@ class Bids:
         quote = record.quote
         rates = record.rates
         if record.seller in self._node.avoided:
-            return f"{AVOIDED}; {suggest_unavoiding([record.seller])}"
+            return f"{AVOIDED}, until `econode peers --unavoid {compute_peer_id(record.seller)}`"
         if quote is None or not self._wire.can_reach(record.seller):
             return UNREACHED
         if not quote.keeps_runs:

@@ -41,7 +41,7 @@ class HistoryFile(Generic[S]):
                 return
             self.is_changed = False
             try:
-                with trio.CancelScope(shield=True):  # a stop must not lose the cleared flag's news
+                with trio.CancelScope(shield=True):  # the flag is cleared, so the write must end
                     await trio.to_thread.run_sync(write_json, self._path, make_content())
                 self.warnings = []
             except Problem as problem:

@@ -7,10 +7,12 @@ from heapq import nlargest
 from typing import Annotated, Literal
 
 import msgspec
+import trio
 
 from identity.keys import compute_peer_id
+from node.features.calls.calls.roles import BillListener
 from node.features.pooling.partners.history_file import HistoryFile
-from node.machine.beat import await_beat
+from node.machine.beat import find_beat
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.services.direct_scores import DirectScores
@@ -21,6 +23,8 @@ FILE_BYTES_MAX = 1 << 21
 SELLERS_MAX = 64
 POINTS_MAX = 128
 _SAMPLE_SECONDS = 60.0
+_GATHER_SECONDS = 3.0
+"""A sample reads every buyer's summary, so the purchases of this time share one."""
 Point = tuple[int, int]
 """A time in milliseconds, and the score from then on."""
 _Points = Annotated[tuple[Point, ...], msgspec.Meta(min_length=1, max_length=POINTS_MAX)]
@@ -41,7 +45,9 @@ def add_point(points: tuple[Point, ...], now_ms: int, score_ppm: int) -> tuple[P
     return (*points, (time_ms, score_ppm))
 
 
-class ScoreHistory:
+class ScoreHistory(BillListener):
+    """Samples the scores soon after this node's own purchases, and every minute for gossip."""
+
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._scores = node.services[DirectScores]
@@ -49,14 +55,19 @@ class ScoreHistory:
             node.home.path / FILE, _File, FILE_BYTES_MAX, "the chart of reputation begins anew"
         )
         self._points: dict[str, tuple[Point, ...]] = {}
+        self._has_bought = trio.Event()
+
+    def note_bill(self, buyer: bytes, seller: bytes, run_ms: int, price: int) -> None:
+        if buyer == self._node.key.public:
+            self._has_bought.set()
 
     def get_points(self, peer: str) -> tuple[Point, ...]:
         return self._points.get(peer, ())
 
-    def sample(self, age_s_max: float) -> None:
+    def sample(self) -> None:
         """Note the scores of the most rated sellers. Any buyer can rate made-up keys, so only
         accounts count."""
-        masses = self._scores.list_masses(age_s_max)
+        masses = self._scores.list_masses(age_s_max=0.0)
         sellers = filter(self._node.main.is_account, masses)
         for seller in nlargest(SELLERS_MAX, sellers, key=lambda x: masses[x].good + masses[x].bad):
             peer = compute_peer_id(seller)
@@ -71,8 +82,13 @@ class ScoreHistory:
 
     async def run(self) -> None:
         while True:
-            await await_beat(_SAMPLE_SECONDS)
-            self.sample(_SAMPLE_SECONDS / 2)
+            with trio.move_on_at(find_beat(_SAMPLE_SECONDS)):
+                while True:
+                    await self._has_bought.wait()
+                    await trio.sleep(_GATHER_SECONDS)
+                    self._has_bought = trio.Event()
+                    self.sample()
+            self.sample()
             await self.leave()
 
     async def leave(self) -> None:

@@ -17,7 +17,6 @@ from node.services.direct_scores import DirectScores
 
 STANDINGS_MAX = 256
 OPINIONS_MAX = 16
-_FRESH_SECONDS = 1.0
 
 
 def list_task_scores(reputation: ReputationView) -> dict[bytes, int]:
@@ -44,7 +43,7 @@ def describe_record(own: Opinion | None, others: Sequence[Opinion], has_done_tas
         parts.append(f"{_describe_counts(others)} for {buyers}")
     if has_done_tasks:
         parts.append("has done tasks")
-    return "; ".join(parts) or "new: no work so far"
+    return "; ".join(parts) or "no work known so far"
 
 
 def _describe_counts(opinions: Sequence[Opinion]) -> str:
@@ -66,8 +65,8 @@ class StandingView:
         """The standings of all known accounts, or `only` of one."""
         node = self._node
         state = node.main.chain.state
-        self._history.sample(0.0)  # so that the scores agree with the opinions
-        masses = self._scores.list_masses(_FRESH_SECONDS)
+        self._history.sample()  # it renews the scores, so they agree with the opinions
+        masses = self._scores.list_masses()
         opinions = self._collect_opinions()
         task_scores = {} if node.main.light else list_task_scores(state.reputation)
         names = node.services[Naming].list_shown()
@@ -94,7 +93,7 @@ class StandingView:
                 avoided=key in node.avoided,
                 buyers=len(rated),
                 opinions=tuple(rated[:OPINIONS_MAX]),
-                history=self._history.get_points(peer) if with_history else (),
+                history=self._history.get_points(peer) if with_history and rated else (),
             )
 
         authors = node.logs.directory.get_authors()
