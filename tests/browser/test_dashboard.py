@@ -32,11 +32,11 @@ def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open
     assert read_figure(page, "conserved") == "yes"
     show(page, "Accounts")
     stake = {item.peer_id[-8:]: item for item in client.stake().accounts}
-    rows = page.locator("table tbody tr")
+    rows = page.get_by_role("region", name="After entry").locator("tbody tr")
     assert rows.count() == len(stake)
     for row in rows.all():
         cells = row.locator("td").all_inner_texts()
-        assert cells[4].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
+        assert cells[2].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
 
 
 def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scene, open_page):

@@ -206,8 +206,8 @@ def test_peers_have_names_and_only_the_owner_gives_a_bare_one(network, open_page
     page = open_page()
     show(page, "Accounts")
     for node in (ann, other):
-        page.get_by_role("link", name=f"~ann …{node.peer_id[-8:]}").wait_for()
-    page.get_by_role("link", name=f"~ann …{ann.peer_id[-8:]}").click()
+        page.get_by_role("link", name=f"~ann …{node.peer_id[-8:]}").first.wait_for()
+    page.get_by_role("link", name=f"~ann …{ann.peer_id[-8:]}").first.click()
     page.get_by_label("Nickname").fill("Ann")
     page.keyboard.press("Enter")
     page.get_by_role("heading", name="Account Ann").wait_for()

@@ -722,7 +722,7 @@ def test_a_command_shows_in_awards_prices_and_its_sellers_record(lab, user):
     with lab.connect("buyer") as node:
         award = node.ask("GET", "/v1/awards")["awards"][0]
         prices = {x["kind"]: x for x in node.ask("GET", "/v1/market/prices")["direct"]}
-        sold, founder = node.ask("GET", "/v1/standings?history=true")["standings"]
+        sold, founder = node.ask("GET", "/v1/standings", params={"history": True})["standings"]
         seen = {}
         for may in ("read", "trade"):
             token = node.ask("POST", "/v1/tokens", body={"name": f"awards-{may}", "may": may})
@@ -767,7 +767,7 @@ def test_an_avoided_seller_gets_no_work_but_gives_up_its_results(lab, user):
 @pytest.mark.full
 def test_avoidance_awards_and_scores_outlast_a_restart(lab, user):
     def read(node):
-        standing = node.ask("GET", "/v1/standings?history=true")["standings"][0]
+        standing = node.ask("GET", "/v1/standings", params={"history": True})["standings"][0]
         return standing["avoided"], standing["history"], node.ask("GET", "/v1/awards")
 
     user.sh("sleep 0.1")

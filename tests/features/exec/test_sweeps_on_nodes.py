@@ -139,7 +139,7 @@ def test_a_sweep_under_way_deals_nothing_more_to_an_avoided_seller(night, user, 
     wait_until(lambda: gates.open("v") or sweep.poll() is not None, "its end", 90)
     assert sweep.returncode == 0
     assert [gates.count_starts("v", name).total() for name in NAMES[1:]] == [2, 8]
-    (award,) = night.ask("buyer", "/v1/awards?limit=1")["awards"]
+    award = night.ask("buyer", "/v1/awards")["awards"][0]
     assert {bid["peer_id"] for bid in award["bids"] if bid["won"]} == {ids["one"], ids["two"]}
 
 
@@ -151,7 +151,7 @@ def test_a_waiting_job_leaves_an_avoided_seller(night, user, blockers, avoid):
     user.type("job", "cancel", blockers[other])
     user.type("job", "wait", job)
     assert show(user, job, "command")[0]["seller"] == other
-    (award,) = night.ask("buyer", "/v1/awards?limit=1")["awards"]
+    award = night.ask("buyer", "/v1/awards")["awards"][0]
     assert "still waiting at another seller" in award["reason"]
     assert [(x["won"], "avoids it" in x["obstacle"]) for x in award["bids"]] == [
         (True, False),
