@@ -88,12 +88,13 @@ def test_500_peers_fit_the_picture_and_their_list_has_pages(scene, open_page, si
 def test_the_page_is_live_and_nobody_loses_their_place(network, scene, open_page):
     page = open_page()
     show(page, "Network")
-    link = page.locator("table tbody tr td a").first
+    first = "[aria-label^='Newest facts'] tbody td a"
+    link = page.locator(first).first
     before = link.inner_text()
     link.focus()
     network.nodes[0].client.transfer(network.nodes[1].peer_id, 5)
     page.wait_for_function(
-        "old => document.querySelector('table tbody td a').textContent !== old", arg=before
+        "([first, old]) => document.querySelector(first).textContent !== old", arg=[first, before]
     )
     assert page.evaluate("() => document.activeElement.textContent") == before
     assert page.evaluate("() => document.activeElement.tagName") == "A"

@@ -17,7 +17,6 @@ from node.features.extras.market.earnings import describe_earnings
 from node.features.extras.market.service import MarketService
 from node.features.extras.market.variables import VariableService
 from node.pages import cut_page
-from node.services.direct_prices import PriceLister
 from protocols.genesis import MAIN_COMMITTEE
 
 _Positions = Annotated[int, Query(ge=1, le=schemas.POSITIONS_SCREENED_MAX)]
@@ -43,14 +42,12 @@ class MarketHandlers(Handlers):
         """List each kind of task with its guide price (a non-binding price that follows demand),
         and say whether trading in that kind of task is halted.
 
-        The guide price is also called the "posted price".
+        The guide price is also called the "posted price". `direct` has the prices of commands,
+        functions and models.
         """
         found = await self._get_market(committee).prices()
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
-        place = self._node.at(committee).place
-        listers = place.node.services.list_of(PriceLister) if place is place.node.main else ()
-        direct = tuple(price for lister in listers for price in lister.list_prices())
-        return answer(msgspec.structs.replace(found, prices=page, next=following, direct=direct))
+        return answer(msgspec.structs.replace(found, prices=page, next=following))
 
     @handles(routes.EARNINGS)
     async def _earnings(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

@@ -17,6 +17,7 @@ from node.features.tasks.tasks.capability_names import choose_capability, list_n
 from node.ledger.rows import ExecutedBatch
 from node.place import Place
 from node.problem import Problem, not_found
+from node.services.direct_prices import PriceLister
 from node.services.fact_pages import read_fact_page
 from protocols.agents.quotes import RequestedTerms, make_quote
 from protocols.agents.task_plan import find_check_fee
@@ -58,7 +59,10 @@ class MarketService:
             for id_ in {**names, **markets}
         ]
         found.sort(key=lambda each: (each.name or "", each.capability))
-        return schemas.MarketPrices(agreed_time_ms=state.time_ms, prices=tuple(found))
+        is_main = self._place is self._node.main
+        listers = self._node.services.list_of(PriceLister) if is_main else ()
+        direct = tuple(price for lister in listers for price in lister.list_prices())
+        return schemas.MarketPrices(state.time_ms, tuple(found), direct=direct)
 
     async def _add_asks(self, id_: bytes, price: schemas.MarketPrice) -> schemas.MarketPrice:
         node = self._node
