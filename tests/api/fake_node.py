@@ -11,6 +11,7 @@ import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from types import SimpleNamespace
 
 import msgspec
 import trio
@@ -27,6 +28,9 @@ from node.features.extras.hooks.book import HookBook
 from node.features.extras.market.service import MarketService
 from node.features.extras.market.variables import VariableService
 from node.features.joining.data.service import DataService
+from node.features.pooling.partners.awards import AwardBook
+from node.features.pooling.partners.schemas import Awards, Standings
+from node.features.pooling.partners.standings import StandingView
 from node.features.tasks.history.service import HistoryService
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.tasks.planner import TaskPlanner
@@ -101,6 +105,8 @@ class FakeNode(FakeViews):
             CellService: self.cells,
             HistoryService: FakeHistory(self._tasks.values(), self.auctions),
             HookBook: self.hooks,
+            StandingView: SimpleNamespace(describe=lambda *_: Standings((), 0, (), 0)),
+            AwardBook: SimpleNamespace(describe=lambda _: Awards(())),
         }
         for member in genesis.members:
             key = keys.parse_peer_id(member.peer)

@@ -217,6 +217,7 @@ class Simulation:
             services=services,
             own_machines=frozenset(),
             lost_machines=frozenset(),
+            avoided=frozenset(),
             ledger=SimpleNamespace(flush=trio.lowlevel.checkpoint),
             dial=lambda *_: None,
         )

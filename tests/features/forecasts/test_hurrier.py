@@ -36,6 +36,7 @@ class Market(Crowd):
             estimate_agreed_ms=lambda: state.time_ms + round(1_000 * trio.current_time()),
         )
         self.place.node.home = SimpleNamespace(path=Path())
+        self.place.node.avoided = frozenset()
         self.place.services = {Jobs: Jobs(self.place.node)}
         self.hurrier, self.on_facts = hurrier.Hurrier(self.place), self.note
         self.open(1, terms=TaskTerms(check_fee=1))
