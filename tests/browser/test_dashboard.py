@@ -32,11 +32,11 @@ def test_every_view_says_what_the_api_says_while_a_job_runs(network, scene, open
     assert read_figure(page, "conserved") == "yes"
     show(page, "Accounts")
     stake = {item.peer_id[-8:]: item for item in client.stake().accounts}
-    rows = page.locator("table tbody tr")
+    rows = page.get_by_role("region", name="After entry").locator("tbody tr")
     assert rows.count() == len(stake)
     for row in rows.all():
         cells = row.locator("td").all_inner_texts()
-        assert cells[4].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
+        assert cells[2].replace(",", "") == str(stake[cells[0].strip("…")].bonded)
 
 
 def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scene, open_page):
@@ -49,7 +49,7 @@ def test_the_network_is_drawn_with_links_committees_and_the_leader(network, scen
     assert sum("this node" in name for name in names) == 1
     assert len(names) == len(network.nodes[0].client.members().members)
     assert page.locator("main svg line").count() == len(network.nodes[0].client.peers().peers)
-    committees = page.get_by_role("region", name="Committees and their load").locator("tbody tr")
+    committees = page.get_by_role("region", name="Committees").locator("tbody tr")
     assert [row.locator("td").first.inner_text() for row in committees.all()] == ["main", "work"]
     page.select_option("#committee", "work")
     page.wait_for_function(
@@ -88,12 +88,13 @@ def test_500_peers_fit_the_picture_and_their_list_has_pages(scene, open_page, si
 def test_the_page_is_live_and_nobody_loses_their_place(network, scene, open_page):
     page = open_page()
     show(page, "Network")
-    link = page.locator("table tbody tr td a").first
+    first = "[aria-label^='Newest facts'] tbody td a"
+    link = page.locator(first).first
     before = link.inner_text()
     link.focus()
     network.nodes[0].client.transfer(network.nodes[1].peer_id, 5)
     page.wait_for_function(
-        "old => document.querySelector('table tbody td a').textContent !== old", arg=before
+        "([first, old]) => document.querySelector(first).textContent !== old", arg=[first, before]
     )
     assert page.evaluate("() => document.activeElement.textContent") == before
     assert page.evaluate("() => document.activeElement.tagName") == "A"
@@ -108,6 +109,9 @@ def test_the_market_shows_prices_variables_and_both_kinds_of_auctions(network, s
     assert row.locator("td").nth(1).inner_text() == str(price.price)
     for wanted in ("gpu-hour", "desk", "rate"):
         assert wanted in text
+    auction = page.locator(".auctions > li").first
+    assert "it is paid" in auction.inner_text()
+    assert auction.locator("tbody tr").count() > auction.locator(".tag").count() == 1
     row.locator("a").first.click()
     page.wait_for_function(
         "() => document.querySelector('h1').textContent.startsWith('Market of count')"

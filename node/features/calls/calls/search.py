@@ -5,6 +5,7 @@ call. A `SellerRecord` holds this buyer's experience with one seller. Prices are
 credit.
 """
 
+from abc import ABC, abstractmethod
 from collections import Counter
 from dataclasses import dataclass, field
 from functools import partial
@@ -25,6 +26,7 @@ from node.grants.purse import Asker
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.avoided import AVOIDED, suggest_unavoiding
 from protocols.bounded import put_newest
 from protocols.calls import routing
 from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_initial_ceiling
@@ -118,6 +120,19 @@ class Search:
         ]
 
 
+class AwardListener(ABC):
+    @abstractmethod
+    def note_award(
+        self,
+        search: Search,
+        winner: SellerRecord,
+        priced: list[tuple[SellerRecord, int]],
+        is_familiar: bool,
+    ) -> None:
+        """Hear which of the `priced` sellers gets a call. `is_familiar`: the winner has served the
+        call's conversation so far."""
+
+
 class SellerFinder:
     """Chooses among a market's sellers, and gets a session and cover at the chosen one."""
 
@@ -135,6 +150,7 @@ class SellerFinder:
         self._prepayments = prepayments
         self._collector = collector
         self._spending = spending
+        self._listeners = node.services.list_of(AwardListener)
         self._conversations: dict[bytes, bytes] = {}
         """The seller that last answered in each conversation."""
 
@@ -196,6 +212,8 @@ class SellerFinder:
         needs_cover = not (deal.tab.credit or self._is_free(record))
         if self._deals.nursery and needs_cover and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, price_max, self._deals.nursery)
+        for listener in self._listeners:
+            listener.note_award(search, record, priced, record.seller == previous_seller)
         return deal, record, price_max
 
     def _list_priced(self, search: Search, now_ms: int) -> list[tuple[SellerRecord, int]]:
@@ -206,6 +224,7 @@ class SellerFinder:
             if (
                 order.seller not in (None, seller)
                 or record.rates is None
+                or seller in self._node.avoided  # its quote may be older than the owner's decision
                 or record.is_barred(now_ms)
             ):
                 continue
@@ -274,6 +293,9 @@ class SellerFinder:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""
         market = search.market
         seller = search.order.seller
+        if seller is not None and seller in self._node.avoided:
+            detail = f"seller {compute_peer_id(seller)} gets no work: {AVOIDED}"
+            raise Problem("seller-failed", detail, remedy=suggest_unavoiding([seller]), status=502)
         if seller is not None and search.lowest_price_over_limit is None:
             reason = market.records[seller].note if seller in market.records else ""
             detail = f"seller {compute_peer_id(seller)} gave no result: {reason or UNREACHED}"
@@ -294,12 +316,12 @@ class SellerFinder:
         rules = self._node.config.calls
         restriction = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""
         reason = market.explain() or f"no other node{restriction} offers it now"
-        raise Problem(
-            "no-seller",
-            f"no seller takes this call of {market.name}: {reason}",
-            remedy="`econode tabs` shows the sellers that this node knows",
-            status=502,
-        )
+        remedy = "`econode tabs` shows the sellers that this node knows"
+        if avoided := self._node.avoided.intersection(market.list_sellers()):
+            reason = market.explain() or "this node's owner avoids the sellers that offer it"
+            remedy = suggest_unavoiding(avoided)
+        detail = f"no seller takes this call of {market.name}: {reason}"
+        raise Problem("no-seller", detail, remedy=remedy, status=502)
 
     def _prepare_seller(
         self,

@@ -42,7 +42,8 @@ class MarketHandlers(Handlers):
         """List each kind of task with its guide price (a non-binding price that follows demand),
         and say whether trading in that kind of task is halted.
 
-        The guide price is also called the "posted price".
+        The guide price is also called the "posted price". `direct` has the prices of commands,
+        functions and models.
         """
         found = await self._get_market(committee).prices()
         page, following = cut_page(found.prices, lambda each: each.capability, limit, cursor)
