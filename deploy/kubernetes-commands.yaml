@@ -1,5 +1,5 @@
 # Lets the pods of kubernetes.yaml sell commands. docs/reference/deploy.md says what the cluster needs.
-#   kubectl patch statefulset econode --patch-file deploy/kubernetes-commands.yaml
+#   kubectl patch statefulset/econode --patch-file deploy/kubernetes-commands.yaml
 spec:
   template:
     spec:

@@ -270,6 +270,7 @@ def queue(w: Walk) -> None:
     turn = {"folder": word, "cores": 1, "count": 1, "home_only": 0, "is_expecting": False}
     turn["places"] = [{"seller": None, "sale": None, "slots": 1}]
     w.ask("PUT /v1/jobs/{prefix}/sweep/turn", turn, at=attended)
+    w.ask("PUT /v1/jobs/{prefix}/checks", {"number": 1}, at=attended)
     with pytest.raises((econode.Error, Problem), match=r"no partner|commands can be paid"):
         w.ask("POST /v1/commands", {"argv": ["true"]})
     w.ask.asked.add("POST /v1/commands")
