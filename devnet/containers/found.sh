@@ -3,6 +3,7 @@
 #
 # DIR/node1, DIR/node2, ... each get a key, the same genesis, and the capability `file-stats`. The Nth
 # ADDRESS is that of node N: an IPv4 address on the containers' network. Existing homes are kept.
+# Copies of the compose.yaml of releases before 0.6.0 call this.
 set -eu
 dir=$1
 shift

@@ -20,7 +20,7 @@ from econode.text.quantities import format_count
 _ONLY = ("o", "only")
 
 
-def describe_size(scan: Scan) -> str:
+def _describe_size(scan: Scan) -> str:
     entries = (*scan.entries.values(), *scan.included.values())
     recipes = [entry.content for entry in entries if entry.kind is Kind.FILE]
     return describe_files(len(recipes), count_bytes(b"".join(recipes)))
@@ -60,7 +60,7 @@ class Question:
             self._ask(is_first=True)
         shipment = pack(self._find_scope())
         if self._is_confirmed:
-            self._announce(new_sellers, describe_size(shipment.scan))
+            self._announce(new_sellers, _describe_size(shipment.scan))
         wanted = {*self._consent.proposed, *shipment.scan.wanted.values()}
         is_open = wanted - self._consent.read_answers(self._recipients).keys()
         if self._may_ask and is_open and self._ask(is_first=False):

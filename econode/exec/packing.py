@@ -126,10 +126,26 @@ class ProjectPacker:
             for name in self._checker.capture_widest(bid).carried
         }
 
-    def confirm_late(self, bid: CommandBid) -> bool:
-        """Apply `--yes` to a checked seller after `prepare`. Returns whether it then `may_join`."""
-        if packages := self._list_packages([bid]) & self.shipment.scope.extras:
-            self._agree_to_packages([bid.peer], packages)
+    def ask_late(self, bid: CommandBid) -> bool:
+        """Ask about a further checked seller after `prepare`. Returns whether it then may join."""
+        is_confirmed = self._options.is_confirmed
+        if not (is_confirmed or self._display.can_ask()):
+            return False
+        recipients = _name_recipients([bid])
+        if is_confirmed and (packages := self._list_packages([bid]) & self.shipment.scope.extras):
+            self._agree_to_packages(recipients, packages)
+        if is_confirmed and not self.may_join(bid.peer, is_confirmed=True):
+            return False
+        question = asking.Question(
+            self._display, self._consent, recipients, is_confirmed, self._open_project
+        )
+        try:
+            with self._display.lock:
+                question.settle(lambda _: self.shipment)
+        except Problem as problem:
+            if problem.type != "not-confirmed":
+                raise
+            return False
         return self.may_join(bid.peer, is_confirmed=True)
 
     def _abandon_lost_jobs(self, history: History) -> None:

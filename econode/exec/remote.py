@@ -168,11 +168,14 @@ class RemoteCommand:
         self._enclosed = {}
         return delivery.report
 
+    def find_changes(self, outcome: Outcome | None) -> bytes:
+        """The recipe of the manifest of the run's changes."""
+        if outcome is None or outcome.changes is None:
+            return self.seller.ask(Collect(self.run), Collected).changes
+        return outcome.changes
+
     def list_changes(self, outcome: Outcome | None) -> list[Entry]:
-        recipe = outcome.changes if outcome else None
-        if recipe is None:
-            recipe = self.seller.ask(Collect(self.run), Collected).changes
-        return transfer.download_manifest(self.seller, recipe, self._enclosed)
+        return transfer.download_manifest(self.seller, self.find_changes(outcome), self._enclosed)
 
     def download(self, display: Display | None, keys: list[bytes]) -> Iterator[bytes]:
         return transfer.download(self.seller, display, keys, self._enclosed)

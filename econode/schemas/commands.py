@@ -8,7 +8,7 @@ from econode.schemas.base import Answer
 from econode.schemas.jobs import RunStateName
 
 ON_CHARS_MAX = 320
-_WITNESSES_MAX = 3
+_WITNESSES_MAX = 32
 _PeerId = Annotated[str, msgspec.Meta(max_length=64)]
 _PeerIds = Annotated[tuple[_PeerId, ...], msgspec.Meta(max_length=_WITNESSES_MAX)]
 _Passes = Annotated[int, msgspec.Meta(ge=1, le=100)]

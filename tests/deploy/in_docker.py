@@ -117,6 +117,11 @@ class Partner:
         self.project = Path(shutil.copytree(ROOT / "devnet/example", folder / "example"))
         self.log = folder / "log"
         self.variables = {"ECONODE_HOME": str(folder / "home")}
+        self.variables |= {
+            "PIP_NO_INDEX": "true",
+            "PIP_FIND_LINKS": f"{WORK}/wheels",
+            "UV_OFFLINE": "1",
+        }
         self.process = None
 
     def start(self, *arguments):
@@ -267,7 +272,12 @@ def test_peers_with_swapped_addresses_find_each_other_by_name():
 
 def test_a_folder_of_another_user_is_explained(tmp_path):
     tmp_path.chmod(0o755)
-    assert "chown -R 10001:10001" in shell(f"docker run --rm -v {tmp_path}:/data econode up", None)
+    assert "chown -R 10001:" in shell(f"docker run --rm -v {tmp_path}:/data econode up", None)
+
+
+def test_copies_of_the_former_compose_file_still_find_their_founder():
+    script = "--entrypoint /app/devnet/containers/found.sh"
+    assert "containers" in shell(f"docker run --rm {script} econode /data 10.0.0.1 10.0.0.2")
 
 
 class Compose:

@@ -10,7 +10,7 @@ import struct
 import warnings
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from itertools import pairwise
+from itertools import islice, pairwise
 from pathlib import Path
 from typing import IO, NamedTuple
 
@@ -28,6 +28,8 @@ _BLOCK_ROWS = 4_096
 """The tolerance is relative to the largest magnitude among so many numbers of one column."""
 _HEADER_BYTES_MAX = 16 << 20
 _PICKLE_BYTES_MAX = 16 << 20
+_INSTRUCTIONS_MAX = 300_000
+_NUMBERS = ("BINFLOAT", "BININT", "BININT1", "BININT2", "LONG1")
 _NPY_MAGIC = b"\x93NUMPY\x01\x00"
 _NPY_HEADER = re.compile(
     rb"\{'descr': '([<|][biufc])(\d\d?)', 'fortran_order': (True|False),"
@@ -158,8 +160,8 @@ def _list_instructions(path: Path) -> list[tuple[str, object]] | None:
         suppress(ValueError, OverflowError, struct.error),
         warnings.catch_warnings(action="ignore"),
     ):
-        listed = list(pickletools.genops(data))
-        if listed[-1][2] == len(data) - 1:
+        listed = list(islice(pickletools.genops(data), _INSTRUCTIONS_MAX))
+        if (listed[-1][0].name, listed[-1][2]) == ("STOP", len(data) - 1):
             return [(code.name, value) for code, value, _ in listed if code.name != "FRAME"]
     return None
 
@@ -170,22 +172,39 @@ def _compare_pickles(name: str, first: Path, second: Path) -> Comparison | None:
     if not (ours and theirs) or len(ours) != len(theirs):
         return None
     found = Comparison()
-    label = ""
-    for index, (our, their) in enumerate(zip(ours, theirs, strict=True)):
-        value, other = our[1], their[1]
+    labels = _list_values(ours)
+    for index, ((code, value), (other_code, other)) in enumerate(zip(ours, theirs, strict=True)):
         weight = 1 + len(value) // 8 if isinstance(value, bytes | bytearray) else 1
-        example = "" if our == their else "the values differ"
-        if isinstance(value, float) and isinstance(other, float):
+        example = "" if (code, value) == (other_code, other) else "the values differ"
+        if isinstance(value, float) and isinstance(other, float) and code == other_code:
             example = compare_numbers((value,), (other,), TOLERANCE) or ""
-        if example:
-            where = f"the value after {label[:40]!r} in {name}" if label else name
-            is_time = is_time_label(label.encode(errors="replace"))
-            found.parts[len(ours), index] = Part(where, example, weight, is_incidental=is_time)
-        elif isinstance(value, str):
-            label = value
-        elif our[0].startswith(("BINFLOAT", "BININT", "BINBYTES", "SHORT_BINBYTES", "BYTEARRAY")):
-            found.equal_weight += weight
+        if not example:
+            found.equal_weight += weight * (code in _NUMBERS or isinstance(value, bytes))
+            continue
+        are_numbers = code in _NUMBERS and other_code in _NUMBERS
+        if not (are_numbers or code == other_code):  # other instructions are no data
+            return None
+        label = labels[index] if isinstance(labels[index], str) else ""
+        where = f"the value after {label!r:.40} in {name}" if label else name
+        is_time = are_numbers and is_time_label(str(label).encode(errors="replace"))
+        found.parts[len(ours), index] = Part(where, example, weight, is_incidental=is_time)
     return found
+
+
+def _list_values(instructions: Sequence[tuple[str, object]]) -> list[object]:
+    """For each instruction, the argument of the last one before it that is not about the memo.
+
+    A reference to the memo stands for the value that was stored there.
+    """
+    values: list[object] = [None]
+    memo: dict[object, object] = {}
+    for code, argument in instructions:
+        if code == "MEMOIZE" or code.endswith("PUT"):
+            memo[len(memo) if argument is None else argument] = values[-1]
+            values.append(values[-1])
+        else:
+            values.append(memo.get(argument) if code.endswith("GET") else argument)
+    return values
 
 
 def list_tensor_types(members: Sequence[Member]) -> dict[str, str]:
@@ -194,13 +213,7 @@ def list_tensor_types(members: Sequence[Member]) -> dict[str, str]:
     if len(pickles) != 1:
         return {}
     # The pickle refers to each member by its class, such as `torch FloatStorage`, and its number.
-    values: list[object] = [None]
-    memo: dict[object, object] = {}
-    for code, argument in _list_instructions(pickles[0].path) or ():
-        if code.endswith("BINPUT"):
-            memo[argument] = values[-1]
-        else:
-            values.append(memo.get(argument) if code.endswith("BINGET") else argument)
+    values = _list_values(_list_instructions(pickles[0].path) or ())
     folder = pickles[0].name.removesuffix(".pkl")
     return {
         f"{folder}/{key}": dtype

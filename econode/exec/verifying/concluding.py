@@ -17,7 +17,7 @@ from econode.exec.verifying.part import Part
 from econode.exec.verifying.recruiting import Recruiter
 from econode.exec.verifying.results import Comparer, Result
 from econode.exec.verifying.voting import Finding, Variation, Verdict, Vote, Witness
-from econode.exec.verifying.witnesses import Task, run_all
+from econode.exec.verifying.witnesses import Runner, Task
 from econode.folders.delivery import Delivery
 from econode.folders.held import HeldResults
 from econode.folders.judging import Run
@@ -61,7 +61,9 @@ class Checks:
         self.counts = Counter[Finding]()
 
     @contextmanager
-    def decide(self, task: Task, results: dict[Witness, Result | str]) -> Iterator[Verdict]:
+    def decide(
+        self, task: Task, runner: Runner, results: dict[Witness, Result | str]
+    ) -> Iterator[Verdict]:
         """Yield the verdict on these first runs. Afterwards their machines may delete all runs."""
         made = [result for result in results.values() if isinstance(result, Result)]
         with_result = {x for x, result in results.items() if isinstance(result, Result)}
@@ -69,15 +71,15 @@ class Checks:
         def run_more(witnesses: Sequence[Witness]) -> list[Result | str]:
             if task.own is None and with_result.issuperset(witnesses):
                 self._launch.display.print_status_once("they differ, so it runs again at each")
-            found = run_all(witnesses)
+            found = runner.run_all(witnesses)
             for witness, result in zip(witnesses, found, strict=True):
                 if isinstance(result, Result):
                     made.append(result)
                     with_result.add(witness)
             return found
 
-        def recruit(taken: Sequence[Witness]) -> Witness | str:
-            found = self._recruiter.recruit(task, taken, needs_new_owner=len(with_result) < 2)
+        def recruit(voting: Sequence[Witness], failed: Sequence[Witness]) -> Witness | str:
+            found = self._recruiter.recruit(task, voting, failed)
             if task.own is None and not isinstance(found, str):
                 self._launch.display.print_status(f"it also runs at {found.name}")
             return found
@@ -152,16 +154,15 @@ def make_summary(finding: Finding, detail: str) -> dict[str, Any]:
 
 def _make_report(verdict: Verdict) -> CheckReport:
     sellers = {x: result for x, result in verdict.results.items() if x.peer}
-    if verdict.finding is Finding.DIFFER:
-        return CheckReport(0, doubted=tuple(witness.peer for witness in sellers))
+    doubted = tuple(witness.peer for witness in verdict.doubted if witness.peer)
     if verdict.winner is None:
-        return CheckReport(0)
+        return CheckReport(0, doubted=doubted)
     # A seller states its own run time, so the shorter one counts.
     weight = compute_check_weight(min(x.outcome.run_ms for x in verdict.results.values()) / 1_000)
     confirmed = verdict.sides if verdict.loser is None else set(sellers) - {verdict.loser}
     passed = {witness.peer: weight for witness in confirmed if witness.peer}
     losers = (verdict.loser.peer,) if verdict.loser else ()
-    return CheckReport(0, passed, losers, () if verdict.excuse else losers)
+    return CheckReport(0, passed, doubted, () if verdict.excuse else losers)
 
 
 def _name_folder(verdict: Verdict, witness: Witness) -> str:

@@ -1,12 +1,12 @@
 """Finds the machines that check a job, within the user's consent."""
 
-import os
 import threading
+import time
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 
 from econode.exec import routes
-from econode.exec.asking import describe_size
 from econode.exec.auction import Auction
 from econode.exec.display import YES
 from econode.exec.launch import Launch
@@ -18,6 +18,7 @@ from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
 MakeOwnWitness = Callable[[Launch, Task], Witness]
 """Gives the user's own machine as a witness. Raises Problem if it cannot be one."""
 _OWN_TOPIC = "checks here"
+_BIDS_SECONDS = 2.0
 _NO_THIRD = "no third owner's machine can run it"
 
 
@@ -31,11 +32,12 @@ class Recruiter:
         self._launch = launch
         self._program = program
         self._make_own = make_own
-        self._auction = launch.auction
-        if launch.options.on is not None and "," not in launch.options.on:
-            anywhere = replace(launch.options, on=None)
-            self._auction = Auction(anywhere, launch.link, program, launch.auction.known_sellers)
+        options = launch.options
+        if "," not in (options.on or ""):
+            options = replace(options, on=None)
+        self._auction = Auction(options, launch.link, program, launch.auction.known_sellers)
         self._bids = self._auction.list_bids()
+        self._asked_s = time.monotonic()
         self.standings: dict[str, SellerStanding] = {}
         self._refusals: dict[str, str] = {}
         """Why each of these sellers is no witness."""
@@ -68,14 +70,15 @@ class Recruiter:
     def make_witness(self, task: Task, bid: CommandBid) -> SellerWitness:
         return SellerWitness(self._launch, task, bid, self.get_owner(bid.peer))
 
-    def choose_bid(self, taken: Sequence[str], needs_new_owner: bool) -> CommandBid | None:
-        """The best seller beside the `taken` ones that can run the command. Other owners' first."""
-        owners = set(map(self.get_owner, taken))
+    def choose_bid(self, voting: Sequence[str], failed: Sequence[str] = ()) -> CommandBid | None:
+        """The best further seller that can run the command. A second one needs another owner, and
+        a third has one if possible."""
+        owners = set(map(self.get_owner, voting))
         with self._lock:
-            for bid in sorted(self._bids, key=lambda bid: self.get_owner(bid.peer) in owners):
-                if bid.peer in taken or bid.peer in self._refusals:
+            for bid in sorted(self._list_bids(), key=lambda x: self.get_owner(x.peer) in owners):
+                if bid.obstacle or bid.peer in (*voting, *failed, *self._refusals):
                     continue
-                if needs_new_owner and self.get_owner(bid.peer) in owners:
+                if len(voting) < 2 and self.get_owner(bid.peer) in owners:
                     break
                 try:
                     if bid.peer not in self._launch.packer.environments:
@@ -85,59 +88,49 @@ class Recruiter:
                     self._refusals[bid.peer] = problem.detail
         return None
 
-    def recruit(self, task: Task, taken: Sequence[Witness], needs_new_owner: bool) -> Witness | str:
+    def _list_bids(self) -> list[CommandBid]:
+        """Recent bids, since a seller may have gone, or the user may have begun to avoid it."""
+        if time.monotonic() > self._asked_s + _BIDS_SECONDS:
+            with suppress(Problem):  # the own node restarts
+                self._bids = self._auction.list_bids()
+            self._asked_s = time.monotonic()
+        return self._bids
+
+    def recruit(
+        self, task: Task, voting: Sequence[Witness], failed: Sequence[Witness] = ()
+    ) -> Witness | str:
         """A further witness, or the reason why there is none. The project must be packed."""
-        peers = [witness.peer for witness in taken]
+        peers, others = ([witness.peer for witness in each] for each in (voting, failed))
         with self._lock:
-            while bid := self.choose_bid(peers, needs_new_owner):
+            while bid := self.choose_bid(peers, others):
                 if self._admit(bid):
                     return self.make_witness(task, bid)
-            if not needs_new_owner or "" in peers:
+            if len(peers) >= 2 or "" in (*peers, *others):
                 return "; ".join([_NO_THIRD, *self._refusals.values()])
             try:
                 return self._recruit_own(task)
             except Problem as problem:
-                return f"{self._explain_no_second(peers)}, and {problem.detail}"
+                return f"{self._explain_no_second([*peers, *others])}, and {problem.detail}"
 
     def _admit(self, bid: CommandBid) -> bool:
-        launch = self._launch
-        packer = launch.packer
+        packer = self._launch.packer
         if bid.peer in packer.environments:
             return True
-        name = launch.checker.make_seller(bid).name
-        if not packer.may_join(bid.peer):
-            root = os.fsdecode(packer.shipment.scope.root)
-            size = describe_size(packer.shipment.scan)
-            line = f"for the check, {root} ({size}) also goes to {name}, who can read it"
-            if not self._get_consent(bid, line):
-                self._refusals[bid.peer] = f"you have not agreed that {name} gets the folder"
-                return False
+        if not (packer.may_join(bid.peer) or packer.ask_late(bid)):
+            name = self._launch.checker.make_seller(bid).name
+            self._refusals[bid.peer] = f"you have not agreed that {name} gets all these files"
+            return False
         packer.note_recipients([bid])
         packer.admit(bid)
         return True
-
-    def _get_consent(self, bid: CommandBid, line: str) -> bool:
-        launch = self._launch
-        if launch.options.is_confirmed:
-            if is_agreed := launch.packer.confirm_late(bid):
-                launch.display.print_status(line)
-            return is_agreed
-        return self._ask(line, "Send it? [y/N]")
-
-    def _ask(self, line: str, question: str) -> bool:
-        display = self._launch.display
-        with display.lock:
-            if not display.can_ask():
-                return False
-            display.print_status(line)
-            return display.ask(question) in YES
 
     def _explain_no_second(self, taken: Sequence[str]) -> str:
         reasons = list(self._refusals.values())
         for bid in self._bids:
             if bid.peer not in (*taken, *self._refusals):
                 name = self._launch.checker.make_seller(bid).name
-                reasons.append(f"by its invitation, {name} may have the same owner")
+                reason = bid.obstacle or "by its invitation, it may have the same owner"
+                reasons.append(f"{name}: {reason}")
         because = f" ({'; '.join(reasons)})" if reasons else ""
         return f"no second owner's machine can run it{because}"
 
@@ -162,9 +155,15 @@ class Recruiter:
             "no second owner's machine can check this command. This machine can: in a sandbox like"
             " a seller's, with a copy of the project"
         )
-        if is_agreed := self._ask(line, "Check this project's commands here? [y/N]"):
-            history.put(_OWN_TOPIC, {b"": b""})
-        return is_agreed
+        display = self._launch.display
+        with display.lock:
+            if not display.can_ask():
+                return False
+            display.print_status(line)
+            if display.ask("Check this project's commands here? [y/N]") not in YES:
+                return False
+        history.put(_OWN_TOPIC, {b"": b""})
+        return True
 
 
 def _refuse(detail: str) -> Problem:

@@ -47,8 +47,16 @@ class Result:
     release: Callable[[], None]
 
 
+class Unavailable(Exception):
+    """A file of this `result` cannot be had for a comparison."""
+
+    def __init__(self, result: Result, detail: str) -> None:
+        super().__init__(detail)
+        self.result = result
+
+
 class Comparer:
-    """Compares results that began from one `baseline`. Methods raise Problem or OSError.
+    """Compares results that began from one `baseline`. Methods raise Unavailable or OSError.
 
     Only files that differ are downloaded, into `folder`.
     """
@@ -126,10 +134,13 @@ class Comparer:
         if entry.content not in self._saved:
             if (size := count_bytes(entry.content)) > shutil.disk_usage(self._folder).free // 2:
                 detail = f"a file of {size:,} bytes must be compared, and the disk is too full"
-                raise Problem("no-room", detail, where=str(self._folder))
+                raise Unavailable(result, detail)
             path = Path(tempfile.mkdtemp(dir=self._folder), "file")
             chunks = result.download(split_keys(entry.content))
-            write_file(bytes(path), replace(entry, mode=0o600), chunks, None)
+            try:
+                write_file(bytes(path), replace(entry, mode=0o600), chunks, None)
+            except Problem as problem:
+                raise Unavailable(result, problem.detail) from None
             self._saved[entry.content] = path
         return self._saved[entry.content]
 

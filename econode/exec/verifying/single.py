@@ -12,7 +12,7 @@ from econode.exec.single import choose_bid
 from econode.exec.verifying.concluding import Checks, describe, make_summary, open_scratch
 from econode.exec.verifying.recruiting import MakeOwnWitness, Recruiter
 from econode.exec.verifying.voting import Finding, Verdict, Witness
-from econode.exec.verifying.witnesses import SellerWitness, SharedInput, Task, run_all
+from econode.exec.verifying.witnesses import Runner, SellerWitness, SharedInput, Task
 from econode.folders.baseline import Baseline
 from econode.folders.held import HeldResults, get_job
 from econode.folders.placing import Report
@@ -32,24 +32,25 @@ def run_checked(launch: Launch, make_own: MakeOwnWitness | None) -> int:
             resolve_after(launch)
         winner = choose_bid(launch, launch.auction.list_bids())
         recruiter = Recruiter(launch, launch.options.argv[0], make_own)
-        rival = recruiter.choose_bid([winner.peer], needs_new_owner=True)
+        rival = recruiter.choose_bid([winner.peer])
         bids = [winner, rival] if rival else [winner]
         launch.packer.prepare(bids)
         refuse_held_results(launch, counts_missing=True)
         task = _make_task(launch, bids, folder)
         first = recruiter.make_witness(task, winner)
-        first.is_patient = first.shows_errors = True
-        second = recruiter.recruit(task, [first], needs_new_owner=True)
+        first.shows_errors = True
+        second = recruiter.recruit(task, [first])
         if isinstance(second, str):
             raise refuse_unchecked(launch, second)
         _announce(launch, task, winner, first, second)
         checks = Checks(launch, recruiter)
         pair = [first, second]
-        results = dict(zip(pair, run_all(pair), strict=True))
-        with checks.decide(task, results) as verdict:
+        runner = Runner(launch.link)
+        results = dict(zip(pair, runner.run_all(pair), strict=True))
+        with checks.decide(task, runner, results) as verdict:
+            report = _deliver(checks, task, verdict)  # first, since `| head` ends this process
             if verdict.winner is not None:
                 _print_output(launch, verdict, shows_errors=verdict.winner is not first)
-            report = checks.deliver(task, verdict)
     return _finish(launch, checks, verdict, report)
 
 
@@ -109,6 +110,18 @@ def _announce(
     )
     launch.note_award(winner)
     launch.display.announce_attended(launch.link.job)
+
+
+def _deliver(checks: Checks, task: Task, verdict: Verdict) -> Report:
+    remedy = "none of your own files is lost; correct that, and run the command again"
+    try:
+        return checks.deliver(task, verdict)
+    except OSError as error:
+        detail = f"the command's files cannot all be delivered: {error.strerror or error}"
+        raise Problem("undelivered", detail, remedy=remedy) from None
+    except Problem as problem:
+        problem.remedy = remedy
+        raise
 
 
 def _print_output(launch: Launch, verdict: Verdict, shows_errors: bool) -> None:

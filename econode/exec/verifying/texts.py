@@ -16,6 +16,7 @@ _EXAMPLE_BYTES = 80
 _WORD_BYTES_MAX = 200
 """A longer word is no number and no date."""
 _NUMBER = re.compile(rb"(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)")
+_PADDING = re.compile(rb"\s+|(=)=+")
 _UNITS = rb"(?:[num]|\xc2\xb5)?s|secs?|seconds?|min|minutes?|it/s|s/it|[kKMG]i?B/s"
 _TIME_UNIT = re.compile(rb"(?:%b)[.:]?" % _UNITS)
 _DATE_OR_TIMING = re.compile(rb"\d{4}-\d\d-\d\d|\d:\d\d:\d\d|\d(?:%b)\b" % _UNITS)
@@ -76,12 +77,19 @@ def _split(line: bytes) -> list[bytes]:
     return list(filter(None, SEPARATORS.split(line)[::2]))
 
 
+def _outline(line: bytes) -> bytes:
+    """A line's punctuation, with a mark for each word, and without padding."""
+    pieces = SEPARATORS.split(line)
+    pieces[::2] = [b"w" if word else b"" for word in pieces[::2]]
+    return _PADDING.sub(rb"\1", b"".join(pieces))
+
+
 def _compare_lines(
     found: Comparison, name: str, header: Sequence[bytes], ours: bytes, theirs: bytes
 ) -> Iterator[tuple[Address, Part]]:
-    """Spacing counts only if all words are equal, since it often follows a number's width."""
+    """Padding counts only if all words are equal, since it often follows a number's width."""
     words, others = _split(ours), _split(theirs)
-    if len(words) != len(others) or words == others:
+    if words == others or _outline(ours) != _outline(theirs):
         yield (), Part(name, _show(ours, theirs), max(1, len(_NUMBER.findall(ours))))
         return
     labels = header if len(header) == len(words) else ()
@@ -110,7 +118,9 @@ def _measure_gap(word: bytes, other: bytes) -> float:
         if our == their:
             continue
         first, second = float(our), float(their)
-        if (our + their).replace(b"-", b"").isdigit() or float("inf") in (abs(first), abs(second)):
+        wholes = [text.lstrip(b"-").isdigit() for text in (our, their)]
+        is_other_whole = all(wholes) or (any(wholes) and abs(first - second) >= 0.5)
+        if is_other_whole or float("inf") in (abs(first), abs(second)):
             return float("inf")
         if compare_numbers((first,), (second,), TOLERANCE):
             gap = max(gap, abs(first - second))

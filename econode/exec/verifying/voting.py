@@ -17,13 +17,13 @@ from itertools import combinations, permutations
 from typing import Protocol
 
 from econode.exec.verifying.part import Comparison, Part, is_covered
-from econode.exec.verifying.results import EXIT_CODE, Result
+from econode.exec.verifying.results import EXIT_CODE, Result, Unavailable
 from econode.pool.results.differences import Address
 
-_RUNS_MIN = 2
-_SHORT_RUNS = 5
-"""The runs of a short command at each witness. A coin's toss can repeat itself a few times."""
-_SHORT_MS = 5_000
+_RUNS_MIN, _LONG_RUNS_FOR_BLAME, _RUNS_MAX = 2, 3, 5
+"""The runs at each witness after a difference. A coin can fall alike a few times, so more runs
+precede a blame, and any verdict on a short command."""
+_SHORT_MS, _LONG_MS = 5_000, 60_000
 _VARYING_RATIO_MAX = 3
 """A result in which so much more varies than is equal has not been checked."""
 _SIGNALLED = 128
@@ -53,6 +53,9 @@ class Witness(Protocol):
     def run(self) -> Result:
         """Run the command once more. Raises Problem or OSError."""
 
+    def cancel(self) -> None:
+        """End the run that another thread waits for."""
+
 
 @dataclass
 class Verdict:
@@ -60,7 +63,7 @@ class Verdict:
 
     The `winner`'s result is delivered. Without one, `obstacle` may say what was missing.
     `difference` is the first one that counts, between the two witnesses in `sides`. The `loser` is
-    blamed unless it has an `excuse`.
+    blamed unless it has an `excuse`. The `doubted` ones have differed, or withheld a file.
     """
 
     finding: Finding
@@ -72,20 +75,22 @@ class Verdict:
     loser: Witness | None = None
     excuse: str = ""
     obstacle: str = ""
+    doubted: list[Witness] = field(default_factory=list)
 
 
 class Vote:
     """Decides on one command, or on one input of a sweep. `variation` may be shared among those.
 
     `run_all` runs the command once at each of some witnesses, and gives a result or the reason for
-    a failure. `recruit` gives a witness beside these, or the reason why there is none.
+    a failure. `recruit` gives a witness beside the voting and the failed ones, or
+    the reason why there is none.
     """
 
     def __init__(
         self,
         compare: Callable[[Result, Result], Comparison],
         run_all: Callable[[Sequence[Witness]], Sequence[Result | str]],
-        recruit: Callable[[Sequence[Witness]], Witness | str],
+        recruit: Callable[[Sequence[Witness], Sequence[Witness]], Witness | str],
         variation: Variation,
     ) -> None:
         self._compare = compare
@@ -101,9 +106,23 @@ class Vote:
         """Begin with the first runs of one or two witnesses. Raises Problem or OSError."""
         for witness, result in results.items():
             self._note(witness, result)
+        withholding = []
+        while True:
+            try:
+                verdict = self._gather_and_judge()
+            except Unavailable as error:
+                witness = next(x for x, runs in self._runs.items() if error.result in runs)
+                del self._runs[witness]
+                withholding.append(witness)
+                self._note(witness, str(error))
+            else:
+                verdict.doubted += withholding
+                return verdict
+
+    def _gather_and_judge(self) -> Verdict:
         if not (self._runs and self._add_witnesses(2)):
             return self._make_verdict(Finding.UNCHECKED)
-        first, second = self._runs
+        first, second, *_ = self._runs
         if self._is_disputed():
             self._repeat(_RUNS_MIN)
         if self._is_disputed() and not self._varies_throughout(first, second):
@@ -111,7 +130,12 @@ class Vote:
         for count in range(_RUNS_MIN, self._count_runs_wanted() + 1):
             if self._is_disputed() and not self._varies_throughout(first, second):
                 self._repeat(count)
-        return self._judge()
+        verdict = self._judge()
+        for count in range(_RUNS_MIN, self._count_runs_for_blame() + 1):
+            if verdict.loser is not None and not verdict.excuse:
+                self._repeat(count)
+                verdict = self._judge()
+        return verdict
 
     # --- gathering evidence -----------------------------------------------------------------------
 
@@ -121,13 +145,13 @@ class Vote:
             self._obstacle = result
             return
         runs = self._runs.setdefault(witness, [])
-        if runs:
-            self._variation[witness.peer].update(self._compare(runs[0], result).parts)
         runs.append(result)
+        if len(runs) > 1:
+            self._variation[witness.peer].update(self._compare(runs[0], result).parts)
 
     def _add_witnesses(self, count: int) -> bool:
         while len(self._runs) < count:
-            witness = self._recruit([*self._runs, *self._failed])
+            witness = self._recruit([*self._runs], self._failed)
             if isinstance(witness, str):
                 self._obstacle = self._obstacle or witness
                 return False
@@ -139,10 +163,15 @@ class Vote:
         for witness, result in zip(due, self._run_all(due), strict=True):
             self._note(witness, result)
 
+    def _read_run_ms(self) -> int:
+        """A seller states its own run time, so one alone must not spare itself the repeats."""
+        return min(runs[0].outcome.run_ms for runs in self._runs.values())
+
     def _count_runs_wanted(self) -> int:
-        # A seller states its own run time, so one witness alone cannot spare itself the repeats.
-        is_short = min(runs[0].outcome.run_ms for runs in self._runs.values()) < _SHORT_MS
-        return _SHORT_RUNS if is_short else _RUNS_MIN
+        return _RUNS_MAX if self._read_run_ms() < _SHORT_MS else _RUNS_MIN
+
+    def _count_runs_for_blame(self) -> int:
+        return _RUNS_MAX if self._read_run_ms() < _LONG_MS else _LONG_RUNS_FOR_BLAME
 
     # --- weighing it ------------------------------------------------------------------------------
 
@@ -200,6 +229,7 @@ class Vote:
                 if verdict.winner is not None:
                     verdict.finding = Finding.OUTVOTED
                     verdict.loser = loser
+                    verdict.doubted = [loser]
                     verdict.difference = next(iter(lost.values()))
                     verdict.sides = loser, winner
                     verdict.excuse = self._find_excuse(loser, lost)
@@ -214,6 +244,7 @@ class Vote:
         parts = self._list_disputed(first, second).values()
         verdict.difference = min(parts, key=lambda part: part.is_incidental, default=None)
         verdict.sides = first, second
+        verdict.doubted = witnesses
         return verdict
 
     def _accept(self, winner: Witness, other: Witness) -> Verdict:
@@ -239,6 +270,10 @@ class Vote:
         codes = [run.outcome.exit_code or 0 for run in self._runs[loser]]
         # Its owner's load can make a command fail now and then.
         has_flaked = EXIT_CODE in lost and codes[0] and (codes[0] >= _SIGNALLED or 0 in codes)
+        own_variation = self._variation[loser.peer]
+        may_be_chance = self._read_run_ms() >= _LONG_MS and all(
+            is_covered(address, own_variation) for address in lost
+        )
         excuses = {
             "not all machines could tell which programs they used": len(stated) < len(outcomes),
             "a run had the network, a GPU or a granted folder": any(x.has_grants for x in stated),
@@ -247,6 +282,7 @@ class Vote:
             "the versions of the programs differ": len({x.programs for x in stated}) > 1,
             "a run was disturbed": has_flaked or any(x.was_disturbed for x in stated),
             "the difference is slight": all(part.is_slight for part in lost.values()),
+            "the part varied there, and too few runs rule out chance": may_be_chance,
             "the others could not repeat the command": any(
                 witness is not loser and witness in self._failed for witness in self._runs
             ),

@@ -1,19 +1,25 @@
 """Runs a checked command at a seller, and keeps its output until the verdict."""
 
 import os
+import shutil
 import tempfile
 import threading
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from concurrent.futures import Future
-from contextlib import ExitStack
-from dataclasses import dataclass
+from concurrent.futures import Future, wait
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, replace
 from functools import partial
 from itertools import chain
+from math import inf
 from pathlib import Path
 
-from econode.exec import transfer
+import msgspec
+
+from econode.exec import routes, transfer
+from econode.exec.award import LATE_SECONDS, is_late
 from econode.exec.launch import Launch
-from econode.exec.link import Seller
+from econode.exec.link import Link
 from econode.exec.remote import RemoteCommand
 from econode.exec.verifying.results import Result
 from econode.exec.verifying.voting import Witness
@@ -32,8 +38,29 @@ from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 
-_ABSENCE_SECONDS = 600.0
-"""After this long out of reach, a witness is given up, unless it is the job's own seller."""
+_LOOK_SECONDS = 30.0
+_FREE_BYTES_MIN = 256 << 20
+
+
+class _Lateness:
+    """Confirms that a witness is late: it also seems so while the buyer's own line is down."""
+
+    def __init__(self, link: Link) -> None:
+        self._link = link
+        self._looked_s = -inf
+        self._was_online = False
+
+    def is_confirmed(self) -> bool:
+        """Whether other sellers have answered at two looks in a row."""
+        if time.monotonic() < self._looked_s + _LOOK_SECONDS:
+            return False
+        is_recent = time.monotonic() < self._looked_s + 3 * _LOOK_SECONDS
+        was_online = self._was_online and is_recent
+        self._looked_s = time.monotonic()
+        self._was_online = False
+        with suppress(Problem):  # the own node restarts
+            self._was_online = any(not x.obstacle for x in self._link.call(routes.BIDS).bids)
+        return was_online and self._was_online
 
 
 class SharedInput:
@@ -91,6 +118,8 @@ def make_output(folder: Path) -> dict[int, Path]:
 def collect_result(command: RemoteCommand, outcome: Outcome, output: Mapping[int, Path]) -> Result:
     """List the changes of a run that has an exit code. Raises Problem."""
     display = command.seller.link.display
+    # Asked twice, a seller could name other files for the delivery than for the comparison.
+    outcome = msgspec.structs.replace(outcome, changes=command.find_changes(outcome))
     return Result(
         outcome,
         output,
@@ -109,20 +138,21 @@ class SellerWitness:
         self._task = task
         self._cores = min(task.cores, bid.cores)
         self._order: Order | None = None
-        self.seller = launch.checker.make_seller(bid)
+        self.seller = replace(launch.checker.make_seller(bid), on_unreachable=self._give_up)
         self.peer = bid.peer
         self.name = self.seller.name
         self.owner = owner
         self._is_first_run = True
         self.shows_errors = False
-        self.is_patient = False
-        """Whether to wait for an unreachable seller as long as the user does."""
+        self._lateness = _Lateness(launch.link)
+        self._command: RemoteCommand | None = None
+        self._is_cancelled = False
 
     def send_files(self) -> Order:
         """Raises Problem, also if a file has changed since the scan."""
         if self._order is None:
             task = self._task
-            seller = self._reach()
+            seller = self.seller
             included = self._launch.packer.upload_surroundings(seller)
             parts = [task.common] if task.own is None else [task.common, task.own]
             display = self._launch.display
@@ -140,26 +170,37 @@ class SellerWitness:
             )
         return self._order
 
-    def _reach(self) -> Seller:
-        return self.seller if self.is_patient else self.seller.with_timeout(_ABSENCE_SECONDS)
+    def _give_up(self, unreachable_s: float) -> None:
+        if self._is_cancelled or (unreachable_s >= LATE_SECONDS and self._lateness.is_confirmed()):
+            raise self.seller.make_problem("it cannot be reached")
+
+    def cancel(self) -> None:
+        self._is_cancelled = True
+        if self._command is not None:
+            self._command.cancel()
 
     def run(self) -> Result:
         order = self.send_files()
         display = self._launch.display
-        command = RemoteCommand(self._reach())
-        output = make_output(self._task.folder)
+        command = self._command = RemoteCommand(self.seller)
+        folder = self._task.folder
+        output = make_output(folder)
         shows_errors = self.shows_errors and self._is_first_run
         self._is_first_run = False
         with ExitStack() as on_failure, output[STDOUT].open("wb") as out:
             with output[STDERR].open("wb") as errors:
 
                 def write(stream: int, data: bytes) -> None:
+                    if shutil.disk_usage(folder).free < _FREE_BYTES_MIN:
+                        raise self.seller.make_problem("its output does not fit on this disk")
                     (out if stream == STDOUT else errors).write(data)
                     if shows_errors and stream == STDERR:
                         display.write(stream, data)
 
                 command.buy(order, self._cores, self._launch.options)
                 on_failure.callback(command.cancel)
+                if self._is_cancelled:  # while its files were under way
+                    command.cancel()
                 if self._task.stdin is not None:
                     start_thread(_feed, command, self._task.stdin)
                 outcome = command.follow(write, partial(display.show_phase, self.name))
@@ -187,18 +228,42 @@ def _feed(command: RemoteCommand, stdin: SharedInput) -> None:
         command.cancel()
 
 
-def run_all(witnesses: Sequence[Witness]) -> list[Result | str]:
-    """Run the command at all these witnesses at once. A text says why one has no result."""
+class Runner:
+    """Runs one task at several witnesses at once, and gives up one that is far behind."""
 
-    def run(witness: Witness, future: "Future[Result | str]") -> None:
-        try:
-            future.set_result(witness.run())
-        except Problem as problem:
-            future.set_result(problem.detail)
-        except BaseException as error:  # the caller raises it
-            future.set_exception(error)
+    def __init__(self, link: Link, longest_s: float | None = None) -> None:
+        self._link = link
+        self._longest_s = longest_s
+        """The longest time that a finished run has taken."""
 
-    futures = [Future[Result | str]() for _ in witnesses]
-    for pair in zip(witnesses, futures, strict=True):
-        start_thread(run, *pair)
-    return [future.result() for future in futures]
+    def run_all(self, witnesses: Sequence[Witness]) -> list[Result | str]:
+        """Each witness's result, or the reason why it has none. Raises OSError."""
+        began_s = time.monotonic()
+
+        def run(witness: Witness, future: "Future[Result | str]") -> None:
+            try:
+                result = witness.run()
+                self._longest_s = max(self._longest_s or 0, time.monotonic() - began_s)
+                future.set_result(result)
+            except Problem as problem:
+                future.set_result(problem.detail)
+            except BaseException as error:  # the caller raises it
+                future.set_exception(error)
+
+        futures = {witness: Future[Result | str]() for witness in witnesses}
+        for pair in futures.items():
+            start_thread(run, *pair)
+        lateness = _Lateness(self._link)
+        while wait(futures.values(), _LOOK_SECONDS).not_done:
+            waited_s = time.monotonic() - began_s
+            is_overdue = self._longest_s is not None and is_late(self._longest_s, waited_s)
+            if is_overdue and lateness.is_confirmed():
+                break
+        return [_take_result(*pair) for pair in futures.items()]
+
+
+def _take_result(witness: Witness, future: "Future[Result | str]") -> Result | str:
+    if future.done():
+        return future.result()
+    witness.cancel()
+    return f"{witness.name}: it has taken far longer than the others"

@@ -5,21 +5,28 @@ import json
 import pickle
 import random
 import struct
+import threading
 import zipfile
 from collections import defaultdict
 from itertools import count
+from types import SimpleNamespace
+from unittest.mock import Mock
 
 import numpy as np
 import pytest
 from msgspec.structs import replace
 
+from econode.exec.link import Seller
+from econode.exec.remote import RemoteCommand
+from econode.exec.verifying import witnesses
 from econode.exec.verifying.results import Comparer, Result
 from econode.exec.verifying.voting import Finding, Vote
-from econode.exec.verifying.witnesses import make_output
+from econode.exec.verifying.witnesses import Runner, collect_result, make_output
 from econode.folders.baseline import Baseline, Terms
 from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import Entry, Kind
-from econode.formats.commands.messages import STDOUT, Conditions, Outcome
+from econode.formats.commands.messages import STDOUT, Collected, Conditions, Outcome
+from econode.problem import Problem
 
 ALIKE = Conditions(2, b"processor", b"programs", has_grants=False, was_disturbed=False)
 
@@ -31,6 +38,7 @@ class Machine:
         self.program, self.owner, self.run_ms = program, owner, run_ms
         self.conditions = replace(ALIKE, **conditions)
         self.runs = 0
+        self.withholds = False
 
     def run(self):
         self.runs += 1
@@ -46,7 +54,13 @@ class Machine:
             recipe, own = cut_bytes(data.encode() if isinstance(data, str) else data)
             entries.append(Entry(name.encode(), Kind.FILE, recipe, 0o644))
             chunks |= own
-        return Result(outcome, output, entries, lambda keys: map(chunks.get, keys), None, None)
+
+        def download(keys):
+            if self.withholds:
+                raise Problem("seller-failed", "it has no such files")
+            yield from map(chunks.get, keys)
+
+        return Result(outcome, output, entries, download, None, None)
 
 
 @pytest.fixture
@@ -58,8 +72,10 @@ def vote(tmp_path):
             machine.owner = machine.owner or name
             machine.folder = tmp_path
 
-        def recruit(taken):
-            return next((x for x in machines if x not in taken), "there is nobody else")
+        def recruit(voting, failed):
+            return next(
+                (x for x in machines if x not in (*voting, *failed)), "there is nobody else"
+            )
 
         compare = Comparer(Baseline(Terms(), {}, {}), tmp_path).compare
         ballot = Vote(compare, lambda some: [x.run() for x in some], recruit, defaultdict(set))
@@ -234,10 +250,10 @@ def test_a_rounding_residue_and_a_passing_failure_blame_nobody(vote):
     assert "disturbed" in verdict.excuse
 
 
-def test_a_long_command_is_repeated_once_and_an_agreement_never(vote):
+def test_a_long_command_is_repeated_less_and_an_agreement_never(vote):
     machines = [Machine(lambda x=x: f"sum {x}", run_ms=60_000) for x in (43, 42, 42)]
     assert is_blamed(vote(*machines))
-    assert [machine.runs for machine in machines] == [2, 2, 2]
+    assert [machine.runs for machine in machines] == [3, 3, 3]
     machines = [Machine(lambda: "sum 42") for _ in range(3)]
     assert vote(*machines).finding is Finding.AGREE
     assert [machine.runs for machine in machines] == [1, 1, 0]
@@ -250,3 +266,67 @@ def test_a_witness_that_fails_is_replaced_or_named(vote):
     assert (verdict.finding, verdict.obstacle) == (Finding.UNCHECKED, "it cannot be reached")
     once = iter(["sum 42", None])
     assert "repeat" in vote(lambda: "sum 43", lambda: next(once), lambda: "sum 42").excuse
+
+
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [("k,0.50,", "k,,0.5"), ("p > 0.050", "p < 0.05"), ("rows 1000000", "rows 1000090.0")],
+)
+def test_another_spelling_of_a_number_hides_nothing(vote, right, wrong):
+    assert vote(lambda: wrong, lambda: right).finding is Finding.DIFFER
+
+
+@pytest.mark.parametrize("protocol", [2, 4])
+def test_only_the_value_of_a_time_key_in_a_pickle_is_excused(vote, protocol):
+    def program(loss, time):
+        rows = [{"loss": 0.9, "time": 1.0}, {"loss": loss, "time": time}]
+        return lambda: {"log.pkl": pickle.dumps(rows, protocol)}
+
+    assert vote(program(0.7, 5.0), program(0.7, 2.0)).finding is Finding.AGREE_IN_PART
+    assert vote(program(0.01, 2.0), program(0.7, 2.0)).finding is Finding.DIFFER
+    assert vote(program(0.7, "text"), program(0.7, 2.0)).finding is Finding.DIFFER
+
+
+@pytest.mark.parametrize("run_ms", [9_000, 600_000])
+def test_a_coin_in_a_longer_command_is_seldom_blamed(vote, run_ms):
+    dice = random.Random(3)
+
+    def toss():
+        return f"1 2 3 {dice.randint(0, 1)}"
+
+    verdicts = [vote(*(Machine(toss, run_ms=run_ms) for _ in range(3))) for _ in range(100)]
+    assert sum(map(is_blamed, verdicts)) <= 2
+
+
+def test_a_witness_that_withholds_a_file_is_dropped_and_doubted(vote):
+    liar = Machine(lambda: {"sum.txt": "43"})
+    liar.withholds = True
+    verdict = vote(liar, *[lambda: {"sum.txt": "42"}] * 2)
+    assert (verdict.finding, verdict.doubted) == (Finding.AGREE, [liar])
+
+
+def test_the_files_that_are_delivered_are_those_that_were_compared():
+    asked = []
+
+    def ask(request, _):
+        asked.append(request)
+        return Collected(b"")
+
+    command = RemoteCommand(Seller(SimpleNamespace(display=None), "peer", "liar"))
+    command.seller.ask = ask
+    result = collect_result(command, Outcome(0, changes=None), {})
+    assert (command.list_changes(result.outcome), len(asked)) == ([], 1)
+
+
+@pytest.mark.parametrize("obstacles", [[""] * 2, ["away", "", "away", "", ""]])
+def test_a_witness_that_never_ends_is_given_up_only_while_the_line_is_up(monkeypatch, obstacles):
+    monkeypatch.setattr(witnesses, "is_late", lambda *_: True)
+    monkeypatch.setattr(witnesses, "_LOOK_SECONDS", 0.01)
+    ticks = count()
+    monkeypatch.setattr(witnesses, "time", SimpleNamespace(monotonic=lambda: 0.004 * next(ticks)))
+    left = list(obstacles)
+    link = SimpleNamespace(call=lambda _: SimpleNamespace(bids=[Mock(obstacle=left.pop(0))]))
+    cancelled = threading.Event()
+    hanging = Mock(run=cancelled.wait, cancel=cancelled.set)
+    assert "far longer" in Runner(link, 1.0).run_all([hanging])[0]
+    assert (left, cancelled.is_set()) == ([], True)

@@ -31,7 +31,7 @@ from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.pool.termination import start_thread
 from econode.selling.calling import RunFailed
 from node.containers import fitness
-from node.containers.container import open_container
+from node.containers.container import Container, open_container
 from node.containers.spec import SYSTEM_PATH, Mount, Spec, get_container_uid_gid, has_program
 from node.folders.checkout import Checkout
 from node.folders.chunk_store import ChunkStore
@@ -61,6 +61,7 @@ class OwnWitness:
     def __init__(self, launch: Launch, task: Task) -> None:
         self._launch = launch
         self._task = task
+        self._container: Container | None = None
         self._prefixes = self._list_prefixes()
         if obstacle := self._find_lack() or _find_obstacle():
             raise Problem("unchecked", f"this machine cannot check it: {obstacle}")
@@ -91,6 +92,10 @@ class OwnWitness:
             Path(x, "bin", program).exists() for x in self._prefixes
         )
         return "" if is_found or "/" in program else f"it lacks {program}"
+
+    def cancel(self) -> None:
+        if self._container is not None:
+            self._container.kill()
 
     def run(self) -> Result:
         folder = Path(tempfile.mkdtemp(dir=self._task.folder))
@@ -166,6 +171,7 @@ class OwnWitness:
                 streams.append(writing)
                 copiers.append(start_thread(_save, reading, output[stream]))
             async with open_container(spec, *streams) as container:
+                self._container = container
                 exit_code = await container.wait(trio.current_time)
         for copier in copiers:
             await trio.to_thread.run_sync(copier.join)

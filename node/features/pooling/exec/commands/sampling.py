@@ -11,11 +11,11 @@ from msgspec.structs import asdict
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.remote import RemoteCommand
 from econode.exec.resuming import Item
-from econode.exec.verifying.concluding import Checks, describe, make_summary, open_scratch
+from econode.exec.verifying.concluding import Checks, describe, open_scratch
 from econode.exec.verifying.recruiting import Recruiter
 from econode.exec.verifying.single import refuse_held_results, refuse_unchecked
 from econode.exec.verifying.voting import Finding, Verdict
-from econode.exec.verifying.witnesses import Task, collect_result, make_output
+from econode.exec.verifying.witnesses import Runner, Task, collect_result, make_output
 from econode.folders.placing import Report
 from econode.formats.commands.messages import Outcome
 from econode.pool.scheduling.records import Records
@@ -58,7 +58,7 @@ class Sampler:
             task = self._make_task(self._sweep.items[0], (), folder)
             for bid in bids:
                 first = self._recruiter.make_witness(task, bid)
-                second = self._recruiter.recruit(task, [first], needs_new_owner=True)
+                second = self._recruiter.recruit(task, [first])
                 if isinstance(second, str):
                     raise refuse_unchecked(self._launch, second)
 
@@ -104,7 +104,8 @@ class Sampler:
                 file.seek(0)
                 file.truncate()
             result = collect_result(command, outcome, saved)
-            with self._checks.decide(task, {first: result}) as verdict:
+            runner = Runner(self._launch.link, outcome.run_ms / 1_000)
+            with self._checks.decide(task, runner, {first: result}) as verdict:
                 self._note(verdict, bid.peer)
                 if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
                     self._launch.display.print_status(f"{item.text}: {describe(verdict)}")
@@ -121,10 +122,7 @@ class Sampler:
 
     def _note(self, verdict: Verdict, peer: str) -> None:
         with self._lock:
-            if verdict.finding is Finding.DIFFER:
-                self._disputed.update(witness.peer for witness in verdict.results)
-            elif verdict.loser is not None:
-                self._disputed.add(verdict.loser.peer)
+            self._disputed.update(witness.peer for witness in verdict.doubted)
             if verdict.winner is not None and peer not in self._disputed:
                 self._confirmed.add(peer)
                 shortest_ms = min(x.outcome.run_ms for x in verdict.results.values())
@@ -133,9 +131,7 @@ class Sampler:
     def print_summary(self) -> None:
         display = self._launch.display
         if display.summary.check is None:
-            detail = "no partner has delivered a result, so there was nothing to check"
-            display.summary.check = make_summary(Finding.AGREE, detail)
-            display.print_status(detail)
+            display.print_status("nothing was checked, since no partner has delivered a result")
             return
         check = display.summary.check
         line = (
