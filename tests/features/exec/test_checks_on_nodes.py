@@ -99,7 +99,7 @@ def test_another_program_excuses_a_lost_vote(user):
 
 def test_a_token_blames_nobody_and_never_uses_this_machine(user):
     token = user.lab.type("buyer", "token", "new", "agent", "--may", "trade", "--spend", "500")
-    user.variables["ECONODE_TOKEN"] = token["token"]
+    user.variables["ECONODE_TOKEN"] = token["secret"]
     _, check, _ = user.check(LIE, *user.name("liar"))
     assert (check["verdict"], check["blamed"], user.read_loss("liar")) == ("outvoted", [], 0)
     _, check, text = user.check(LIE, *user.name("one", "one"), code=125)
