@@ -7,6 +7,8 @@ import sys
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from econode.environments.python_signs import has_sign_of_python
+
 _PYTHON = re.compile(r"python(3(\.\d+)?)?")
 _SHEBANG = re.compile(r"#! *(?:/usr/bin/env +(?:-S +)?)?([^\s\0]+)")
 """Captures the interpreter in a line such as `#!/usr/bin/env python3`."""
@@ -88,6 +90,8 @@ def choose(
         return None
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
     is_shim = path.endswith(f"/shims/{name}")  # of a version manager, such as pyenv
+    if not (is_shim or has_sign_of_python(root, [path, *arguments])):
+        return None
     return choice._replace(is_optional=not is_shim)
 
 

@@ -15,6 +15,7 @@ from econode.folders.shipment import Shipment
 from econode.folders.surveying import Survey, Surveyor
 from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
+from econode.project.languages import list_cached
 from econode.text.quantities import format_count
 
 _ONLY = ("o", "only")
@@ -134,6 +135,8 @@ def _describe_extras(
             yield f"the right to replace and delete any data in {path}, as {settings} asks"
         elif extra.kind is ExtraKind.PACKAGE:
             yield f"the installed package {path}, which the index lacks"
+        elif extra.kind is ExtraKind.DEPENDENCIES:
+            yield _describe_dependencies(extra.path, names, measure([extra]))
         elif extra.kind is ExtraKind.LINK:
             targets_by_folder[os.path.dirname(path)].append(extra)
         elif extra.kind is ExtraKind.HIDDEN:
@@ -152,3 +155,11 @@ def _describe_extras(
             yield f"{os.fsdecode(extra.path)} ({measure([extra])}), to which {link} links"
     if matches := [path for extra, path in survey.matches.items() if extra in extras]:
         yield f"these tracked files, which may hold a password or key: {names.list_each(matches)}"
+
+
+def _describe_dependencies(path: bytes, names: PathNames, surveyed: str) -> str:
+    if os.path.isdir(path):
+        return f"the installed packages in {names.show(path)} ({surveyed})"
+    cached = list_cached(path).values()
+    size = describe_files(len(cached), sum(map(os.path.getsize, cached)))
+    return f"the packages that {names.show(path)} names, from your cache ({size})"

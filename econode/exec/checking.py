@@ -1,10 +1,13 @@
 """Checks by probes whether sellers could run a command, and explains why none can."""
 
 import os
+import re
 from collections.abc import Callable, Iterator, Sequence
 
+from msgspec.structs import replace
+
 from econode.environments.captured import Captured
-from econode.environments.program_packages import suggest_option
+from econode.environments.program_packages import find_toolchain
 from econode.exec.auction import find_obstacle
 from econode.exec.environment import EnvironmentPacker, read_target
 from econode.exec.link import Seller
@@ -90,7 +93,11 @@ class SellerChecker:
             needed = ""  # an index of conda does not list its packages' programs
         description = self.capture_widest(bid).description
         probe = Probe(os.fsencode(needed), self._consent.working_folder, machine, description)
-        self._probe(bid, probe)
+        try:
+            self._probe(bid, probe)
+        except Problem:
+            if not self._bring_program(bid, probe):
+                raise
         self._check_queue_options(seller)
         self._check_driver(seller, description)
         abilities = self.get_abilities(bid.peer)
@@ -98,8 +105,27 @@ class SellerChecker:
             self.rates[bid.peer] = round(1_000 * bid.rate)
         if not abilities.mounts_includes and self._consent.make_scope(()).list_outside_includes():
             raise seller.make_problem(TOO_OLD.format(OUTSIDE_INCLUDES))
-        if not abilities.installs_tools and self._options.tools:
+        if not abilities.installs_tools and self._environment_packer.tools:
             raise seller.make_problem(TOO_OLD.format("--with"))
+
+    def _bring_program(self, bid: CommandBid, probe: Probe) -> bool:
+        """Offer the probed program if that is all the seller lacks. Returns whether it goes."""
+        program = os.fsdecode(probe.program)
+        toolchain = find_toolchain(program)
+        if toolchain is None or "/" in program or os.path.isfile(program):
+            return False
+        if not self.get_abilities(bid.peer).installs_tools:
+            return False
+        self._probe(bid, replace(probe, program=b""))
+        from econode.exec.toolchains import offer_toolchain  # slow to import
+
+        name = self.make_seller(bid).name
+        target, is_confirmed = self.targets[bid.peer], self._options.is_confirmed
+        spec = offer_toolchain(
+            toolchain, program, name, target, self._consent, self._display, is_confirmed
+        )
+        self._environment_packer.tools.append(spec)
+        return True
 
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
         response = self._probes.ask(self.make_seller(bid), probe)
@@ -213,9 +239,9 @@ class SellerChecker:
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     if problems:
         reasons = "; ".join(problem.detail for problem in problems)
-        # The seller cannot know that its advice is for a typo, or for a file of the project.
-        if _find_meant_program(program) or os.path.isfile(program):
-            reasons = reasons.replace(f"; {suggest_option(program)}", "")
+        # The seller cannot know that a name is a file of the project, and 0.5.0 advises any name.
+        if not find_toolchain(program) or os.path.isfile(program):
+            reasons = re.sub(r"; --with \S+ brings it[^;]*", "", reasons)
         remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
             "no-seller",

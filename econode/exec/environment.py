@@ -43,17 +43,15 @@ _MODULE_SUFFIXES = (b".py", b".pyc", b".so")
 
 @dataclass
 class Environment:
-    """The environment for one seller. `entries` are the files of the carried packages, and
-    `locations` their paths on this machine."""
+    """The environment for one seller. `entries` are the files of the carried packages, `locations`
+    their paths on this machine, and `mounts` and `variables` let the command find them."""
 
     description: bytes
     tools: bytes
     entries: dict[bytes, Entry] = field(default_factory=dict)
     locations: dict[bytes, bytes] = field(default_factory=dict)
-
-    @property
-    def mounts(self) -> tuple[tuple[bytes, bytes], ...]:
-        return ((_FOLDER, _TARGET.encode()),) if self.entries else ()
+    mounts: tuple[tuple[bytes, bytes], ...] = ()
+    variables: dict[str, str] = field(default_factory=dict)
 
 
 def read_target(machine: str, response: Done) -> Target:
@@ -76,6 +74,8 @@ class EnvironmentPacker:
     def __init__(self, options: Options, display: Display) -> None:
         self._options = options
         self._say = display.print_status_once
+        self.tools = list(options.tools)
+        """Those of `--with`, and the programs that the user has agreed to bring."""
 
     def capture(
         self, scope: Scope, target: Target, warn: Callable[[str], None] = lambda _: None
@@ -92,13 +92,13 @@ class EnvironmentPacker:
             )
 
     def describe_tools(self, target: Target) -> bytes:
-        if not self._options.tools:
+        if not self.tools:
             return b""
         from econode.environments.conda_solving import describe_tools
 
         try:
             with self._announce_if_slow("asking conda-forge"):
-                return describe_tools(self._options.tools, target)
+                return describe_tools(self.tools, target)
         except Error as error:
             raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
 
@@ -114,6 +114,8 @@ class EnvironmentPacker:
         for site in dict.fromkeys(package.site for package in packages):
             files = [file for x in packages if x.site == site for file in x.files]
             self._add_files(environment, site, files)
+        if environment.entries:
+            environment.mounts = ((_FOLDER, _TARGET.encode()),)
         if packages:
             environment.description = _add_packages(captured.description, packages)
         return environment

@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from econode.environments.program_packages import suggest_option
 from econode.exec.including import find_model_cache
 from econode.exec.notices import Notices
-from econode.folders.scope import holds_home, is_within
+from econode.folders.scope import ExtraKind, holds_home, is_within
 from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import Omission, judge_name
@@ -34,6 +34,9 @@ class FailureHints(Notices):
         if causes:
             reasons = self._names.summarize_reasons(causes)
             yield f"the output names what exists here, but did not go: {reasons}"
+        if unsent := self._list_unsent_dependencies():
+            options = " ".join(f"--include {self._names.quote(path)}" for path in unsent)
+            yield f"your installed packages did not go. To send them: {options}"
         if missing := _MISSING_PROGRAM.search(output):
             program = (missing[1] or missing[2]).decode()
             if remedy := suggest_option(program):
@@ -43,6 +46,10 @@ class FailureHints(Notices):
         if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
             options = " ".join(f"--include {self._names.quote(model)}" for model in models)
             yield f"your cache of Hugging Face did not go. To send it: {options}"
+
+    def _list_unsent_dependencies(self) -> list[bytes]:
+        extras = {*self._scan.wanted.values(), *self._consent.proposed} - self._scope.extras
+        return sorted(path for kind, path in extras if kind is ExtraKind.DEPENDENCIES)
 
     def _explain_absence(self, path: bytes) -> str:
         location = os.path.join(self._scope.root, path)

@@ -68,6 +68,9 @@ class Notices:
             option = f"--{kind} {self._names.quote(path)}"
             if kind is ExtraKind.OUTPUTS:
                 yield f"the setting `outputs` needs your yes on a terminal, or {option}"
+            elif kind is ExtraKind.DEPENDENCIES:
+                parts.append(f"the packages that {self._names.show(path)} names")
+                options.append(f"--include {self._names.quote(path)}")
             elif kind is not ExtraKind.PACKAGE:  # the environment's own notice names those
                 lead = "the rest of " if kind is ExtraKind.ROOT else ""
                 parts.append(lead + os.fsdecode(path))

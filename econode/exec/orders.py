@@ -43,13 +43,14 @@ class OrderMaker:
         shipment = self._packer.shipment
         typed = self._options.variables
         zone, zone_rule = including.read_time_zone(typed.get("TZ", os.environ.get("TZ")))
-        pairs = {**including.list_cache_variables(shipment), **variables, **typed, "TZ": zone}
+        environment = self._packer.environments[seller.peer]
+        defaults = including.list_cache_variables(shipment) | environment.variables
+        pairs = {**defaults, **variables, **typed, "TZ": zone}
         words = tuple(map(os.fsencode, argv))
         working_folder = shipment.baseline.terms.working_folder
         if working_folder and not self._checker.get_abilities(seller.peer).starts_in_subfolder:
             words = (*_START_IN_SUBFOLDER, working_folder, *words)
             working_folder = b""
-        environment = self._packer.environments[seller.peer]
         return Order(
             job=bytes.fromhex(self._link.job),
             argv=words,

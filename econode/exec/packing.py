@@ -4,7 +4,7 @@ import os
 from collections.abc import Callable, Collection, Sequence
 from functools import partial
 
-from econode.exec import asking, including, routes, transfer
+from econode.exec import asking, dependencies, including, routes, transfer
 from econode.exec.checking import OUTSIDE_INCLUDES, TOO_OLD, SellerChecker
 from econode.exec.display import make_reading_meter
 from econode.exec.environment import Environment, EnvironmentPacker
@@ -24,6 +24,7 @@ from econode.formats.commands.messages import (
     Forget,
 )
 from econode.problem import Problem
+from econode.project.ignoring import IGNORE_FILE
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import (
     JobShown,
@@ -92,6 +93,9 @@ class ProjectPacker:
             self._only_seller = bids[0].peer
         packages = self._list_packages(bids)
         self._consent.proposed |= packages
+        typed = self._consent.make_scope(())
+        locks = dependencies.list_locks(typed.working_folder, self._consent.widest_root)
+        self._consent.proposed |= {x for x in locks if not typed.allows_dependencies(x.path)}
         if self._options.is_confirmed and packages:
             self._agree_to_packages(recipients, packages)
         asking.Question(
@@ -193,15 +197,22 @@ class ProjectPacker:
 
     def _pack_environment(self, bid: CommandBid) -> Environment:
         scope = self.shipment.scope
+        target = self._checker.targets[bid.peer]
+        if obstacle := dependencies.find_unrunnable(self.shipment, target):
+            remedy = (
+                f"choose another partner by --on; or name that folder in {IGNORE_FILE}, and install"
+                " the packages in the command, at a partner that grants the network"
+            )
+            raise self._checker.make_seller(bid).make_problem(obstacle, remedy)
         if not self._checker.get_abilities(bid.peer).mounts_includes:
             return self._environment_packer.pack(
-                scope, self._checker.targets[bid.peer], (), "the seller's release is too old"
+                scope, target, (), "the seller's release is too old"
             )
         agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
         refusal = "not agreed to; --yes agrees, and --forget clears a no"
-        return self._environment_packer.pack(
-            scope, self._checker.targets[bid.peer], agreed, refusal
-        )
+        environment = self._environment_packer.pack(scope, target, agreed, refusal)
+        dependencies.add_caches(environment, scope)
+        return environment
 
     def _pack(self, scope: Scope) -> Shipment:
         self.shipment = pack(

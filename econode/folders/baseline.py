@@ -35,6 +35,11 @@ class Terms(msgspec.Struct, frozen=True):
     sent_ns: int = 0
     links: dict[bytes, bytes] = {}
     withheld: set[bytes] = set()
+    dependencies: list[bytes] = []
+    """The folders of installed packages. Changes in them are no results."""
+
+    def is_dependency(self, path: bytes) -> bool:
+        return bool(self.dependencies) and is_within(path, *self.dependencies)
 
     def is_withheld(self, path: bytes) -> bool:
         return not self.withheld.isdisjoint((path, *list_parents(path)))
@@ -49,6 +54,7 @@ def make_terms(scope: Scope, scan: Scan, may_replace_data: bool) -> Terms:
         scan.began_ns,
         scan.links,
         set(scan.left),
+        scan.dependencies,
     )
 
 

@@ -19,7 +19,8 @@ from econode.folders.settings import find_settings
 from econode.problem import Problem
 
 SELLERS_TOPIC = "sellers"
-_FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH)
+_FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
+_UNKNOWN_TO_0_5 = (ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
 _YES = b"yes"
 _NO = b"no"
 
@@ -132,7 +133,7 @@ class Consent:
         keys = defaultdict[str, set[bytes]](set)
         for kind, path in extras:
             # Release 0.5.0 may share the history, and fails on an answer of an unknown kind.
-            keys["matches" if kind is ExtraKind.MATCH else "answers"].add(
+            keys["matches" if kind in _UNKNOWN_TO_0_5 else "answers"].add(
                 kind.encode() + b" " + path
             )
         with closing(self._open_history()) as history:

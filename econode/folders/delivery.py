@@ -117,6 +117,7 @@ class Delivery:
     def _admit(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
         """Drop and report the changes that no seller may make."""
         refused = self.report.refused
+        changes = {x: y for x, y in changes.items() if not self._baseline.terms.is_dependency(x)}
         if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
             self.report.remarks[b".git/index"] = "changes to version control do not come back"
         # The seller had a link's content in its place. Removing that must not empty the target.

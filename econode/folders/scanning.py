@@ -31,6 +31,7 @@ from econode.project.filtering import (
     judge_name,
 )
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+from econode.project.languages import FOLDER_NAMES, Language, find_by_folder
 
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
 _UNASKED = (Omission.SECRET, Omission.TOO_LONG)
@@ -58,6 +59,8 @@ class Scan:
     """The paths that are left although a run is likely to need them: source or tracked files."""
     links: dict[bytes, bytes] = field(default_factory=dict)
     """The real targets of the links that were followed. The seller gets their content instead."""
+    dependencies: list[bytes] = field(default_factory=list)
+    """The folders of installed packages that go. Nothing in them comes back."""
     results_folders: list[bytes] = field(default_factory=list)
 
     def list_included(self) -> list[Entry]:
@@ -77,6 +80,8 @@ class ListedFolder(NamedTuple):
     """Why the folder would stay if it had no tracked or delivered entries. Only those go."""
     extra: Extra | None = None
     """The consent that the folder's entries lack."""
+    language: Language | None = None
+    """Set within a folder of installed packages, which goes whole but for files of credentials."""
 
 
 class ListedFile(NamedTuple):
@@ -239,6 +244,13 @@ class Scanner:
         if verdict is Verdict.IGNORED:
             self._scan.left[path] = Omission.IGNORED
             return
+        if folder.language is not None:
+            self._visit_installed(folder, path, status, omission, is_forced)
+            return
+        language = name in FOLDER_NAMES and not is_forced and find_by_folder(path)
+        if language and stat.S_ISDIR(status.st_mode) and not folder.restriction:
+            self._visit_dependencies(folder._replace(language=language), path, status)
+            return
         if omission or folder.restriction:
             excepted = self._find_exception(folder, path, omission, is_forced)
             if excepted is None:
@@ -282,6 +294,37 @@ class Scanner:
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
         return extra in self._scope.extras
+
+    # --- installed packages -----------------------------------------------------------------------
+
+    def _visit_dependencies(
+        self, folder: ListedFolder, path: bytes, status: os.stat_result
+    ) -> None:
+        location = self._prefix + path
+        extra = Extra(ExtraKind.DEPENDENCIES, location)
+        if self._scope.allows_dependencies(location) or self._has_consent(path, extra):
+            self._scan.dependencies.append(path)
+            self._add(folder._replace(extra=extra), path, location, status, is_forced=True)
+        else:
+            self._scan.left[path] = Omission.ENVIRONMENT
+            self._scan.wanted[path] = extra
+
+    def _visit_installed(
+        self,
+        folder: ListedFolder,
+        path: bytes,
+        status: os.stat_result,
+        omission: Omission | None,
+        is_forced: bool,
+    ) -> None:
+        """Published packages are full of sample keys and telling names, so neither counts here."""
+        name = os.path.basename(path)
+        if omission is Omission.SECRET and not (name.startswith(b".") and not is_forced):
+            omission = None
+        if omission not in (Omission.SECRET, Omission.VERSION_CONTROL, Omission.TOO_LONG):
+            omission = self._add(folder, path, self._prefix + path, status, is_forced=True)
+        if omission:
+            self._scan.left[path] = omission
 
     # --- names that stay by default ---------------------------------------------------------------
 
@@ -370,7 +413,11 @@ class Scanner:
         if omission := _judge_target(folder, location, target):
             return omission
         extra = Extra(ExtraKind.LINK, target)
-        if location not in self._includes:
+        cache = folder.language.linked_from if folder.language else b""
+        is_cached = bool(cache) and cache in target
+        if not is_cached:  # a linked package is the user's own work
+            folder = folder._replace(language=None)
+        if location not in self._includes and not is_cached:
             if not self._has_consent(path, extra):
                 self._scan.wanted[path] = extra
                 return Omission.LINK
@@ -378,7 +425,7 @@ class Scanner:
         self._scan.links[path] = target
         ignore_rules = folder.ignore_rules.follow_link(location, target)
         behind = folder._replace(trees=(*folder.trees, target), ignore_rules=ignore_rules)
-        return self._add(behind, path, target, os.lstat(target), is_forced=False)
+        return self._add(behind, path, target, os.lstat(target), is_forced=is_cached)
 
     def _find_link_content(self, folder: ListedFolder, location: bytes, target: bytes) -> bytes:
         """The text with which a link reaches its target at the seller; empty if that stays."""

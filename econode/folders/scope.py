@@ -18,6 +18,7 @@ class ExtraKind(StrEnum):
     OUTPUTS = "outputs"
     PACKAGE = "package"
     MATCH = "match"
+    DEPENDENCIES = "dependencies"
 
 
 class Extra(NamedTuple):
@@ -26,6 +27,7 @@ class Extra(NamedTuple):
     The `path` of a link is its real target, so that a link that is redirected needs a new consent.
     That of an installed package is its name. That of a file's weak matches of secrets is the file's
     path, a zero byte and a digest of the matches, so that a new match needs a new consent.
+    That of dependencies is their folder in the project, or the lock file that names them.
     """
 
     kind: ExtraKind
@@ -50,6 +52,12 @@ class Scope:
             if not is_within(path, self.root, *outermost):
                 outermost.append(path)
         return outermost
+
+    def allows_dependencies(self, path: bytes) -> bool:
+        """Whether the user has agreed to a folder of packages or a lock file, or has named it."""
+        return any(
+            Extra(x, path) in self.extras for x in (ExtraKind.DEPENDENCIES, ExtraKind.INCLUDE)
+        )
 
     def to_relative(self, path: bytes) -> bytes:
         """A path within the root as a manifest names it; empty for the root itself."""

@@ -118,6 +118,7 @@ class Surveyor(Scanner):
         for extra in self._open_extras:
             if extra.kind is ExtraKind.ROOT and is_within(location, self._scope.working_folder):
                 return None
-            if extra.kind is not ExtraKind.OUTPUTS and is_within(location, extra.path):
+            is_place = extra.kind not in (ExtraKind.OUTPUTS, ExtraKind.DEPENDENCIES)
+            if is_place and is_within(location, extra.path):
                 return extra
         return None

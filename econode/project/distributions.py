@@ -23,8 +23,8 @@ _HEAD_BYTES = 4_096
 _LIBRARY = re.compile(r"\.(so|dylib)(\.[0-9]+)*$")
 _COMPILER_INPUTS = (".c", ".cc", ".cpp", ".pyx", ".f", ".f90", ".rs")
 _ELF_MAGIC = b"\x7fELF"
-_PROGRAM_MAGIC = (_ELF_MAGIC, b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
-_GLIBC_SYMBOL_VERSION = re.compile(rb"\0GLIBC_2\.([0-9]{1,3})")
+PROGRAM_MAGIC = (_ELF_MAGIC, b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
+GLIBC_SYMBOL_VERSION = re.compile(rb"\0GLIBC_2\.([0-9]{1,3})")
 
 
 class Distribution:
@@ -90,8 +90,15 @@ class Distribution:
     def record(self) -> dict[str, str]:
         """All installed files, each with its hash if that is known."""
         rows = csv.reader(self.read("RECORD").splitlines())
-        hashes = {os.path.normpath(row[0]): "".join(row[1:2]) for row in rows if row}
+        hashes = {self._make_relative(row[0]): "".join(row[1:2]) for row in rows if row}
         return hashes or dict.fromkeys(self._list_egg_files(), "")
+
+    def _make_relative(self, file: str) -> str:
+        """Poetry lists absolute paths. Either side may be spelled through a link, such as lib64."""
+        if not os.path.isabs(file):
+            return os.path.normpath(file)
+        folder, name = os.path.split(file)
+        return os.path.relpath(os.path.join(os.path.realpath(folder), name), self.site.resolve())
 
     def _list_egg_files(self) -> list[str]:
         if lines := self.read("installed-files.txt").splitlines():
@@ -127,7 +134,7 @@ class Distribution:
         """Whether its files are known, and none of them is compiled code."""
         if not self.record or any(map(_LIBRARY.search, self.record)):
             return False
-        return not (self.has_platform_tag and any(self._find_files(_PROGRAM_MAGIC)))
+        return not (self.has_platform_tag and any(self._find_files(PROGRAM_MAGIC)))
 
     def find_needed_glibc(self) -> Glibc:
         """The oldest glibc that loads its compiled files. A local build's tag does not tell."""
@@ -137,7 +144,7 @@ class Distribution:
                 path.open("rb") as file,
                 mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content,
             ):
-                minors += map(int, _GLIBC_SYMBOL_VERSION.findall(content))
+                minors += map(int, GLIBC_SYMBOL_VERSION.findall(content))
         return 2, max(minors)
 
     def _find_files(self, beginnings: tuple[bytes, ...]) -> Iterator[Path]:

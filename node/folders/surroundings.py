@@ -28,6 +28,7 @@ _SYSTEM_PARENTS = ("/var", "/var/lib", "/var/cache", *_TEMPORARY.values())
 _TOOLS_CACHES = CACHE_FOLDERS | {
     *(b".cache", b".config", b".conda", b".cupy", b".ipython", b".java", b".jupyter", b".keras"),
     *(b".matplotlib", b".npm", b".nv", b".pytensor", b".python_history", b".triton"),
+    *(b".cargo", b".rustup", b"go"),
 }
 _TOOLS_TEMPORARY = (b"hsperfdata_", b"pytest-of-", b"torchinductor_", b"ompi.", b"pymp-", b"dvc")
 _NAME_BYTES = 300

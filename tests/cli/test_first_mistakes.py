@@ -29,17 +29,25 @@ def test_without_a_partner_exec_names_what_one_person_can_do():
 
 
 @pytest.mark.parametrize(
-    ("program", "is_typo"),
-    [("pyhton", True), ("python", True), ("cmake", False), ("gcc", False), ("gnumake", False)],
+    ("program", "is_typo", "is_known"),
+    [
+        ("pyhton", True, False),
+        ("python", True, False),
+        ("cmake", False, True),
+        ("gcc", False, True),
+        ("gnumake", False, False),
+    ],
 )
-def test_a_mistyped_program_is_not_offered_from_conda(tmp_path, monkeypatch, program, is_typo):
+def test_only_a_known_program_is_offered_from_conda(
+    tmp_path, monkeypatch, program, is_typo, is_known
+):
     for name in ("python3", "make", "gmake"):
         (tmp_path / name).touch(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
     lacking = f"no program; --with {program} brings it, if conda-forge has that package"
     problem = explain_no_seller([Problem("no-seller", lacking)], program)
     assert ("did you mean python3?" in problem.remedy) == is_typo
-    assert (f"--with {program}" in problem.detail) != is_typo
+    assert (f"--with {program}" in problem.detail) == is_known
 
 
 def test_only_the_manuals_pages_get_its_location(capfd):

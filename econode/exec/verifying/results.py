@@ -120,7 +120,7 @@ class Comparer:
         counts = Counter[bytes]()
         entries = {}
         for entry in result.changes:
-            if is_version_control(entry.path):
+            if is_version_control(entry.path) or self._baseline.terms.is_dependency(entry.path):
                 continue
             if self._baseline.get_start(entry.path).kind is Kind.DELETED:
                 pattern = _GENERATED.sub(b"#", entry.path)

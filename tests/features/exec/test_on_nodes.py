@@ -213,8 +213,8 @@ def test_uv_run_brings_a_package_that_no_index_has_once_the_user_agrees(user, tm
     assert "lab (not agreed" in user.type("exec", "--", *command, code=1)[1]
     output, status = user.type("exec", "-y", "--", *command)
     assert (output, "lab/.env (a secret)" in status) == ("42\n", True)
-    output, status = user.sh("uv sync && uv run --frozen main.py && absent-tool", code=127)
-    assert (output, "--with absent-tool" in status) == ("42\n", True)
+    output, status = user.sh("uv sync && uv run --frozen main.py && julia", code=127)
+    assert (output, "--with julia" in status) == ("42\n", True)
     (user.folder / "pyproject.toml").unlink()
     shutil.rmtree(user.folder / ".venv")
     (user.folder / "main.py").write_text(f"# /// script\n# {needs}\n# ///\nimport lab")

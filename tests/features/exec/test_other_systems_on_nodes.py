@@ -18,6 +18,12 @@ from econode.environments.conda_solving import find_channel
 from econode.machine.package_index import find_uv
 from node.machine.installation import make_command
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.exec.installed_projects import (
+    install_with_cargo,
+    install_with_go,
+    install_with_npm,
+)
+from tests.features.exec.trips import read_tree
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
@@ -67,8 +73,8 @@ def lab(tmp_path_factory):
         yield lab
 
 
-def _exec(lab, folder, *words):
-    variables = dict(os.environ, PATH="/absent", VIRTUAL_ENV="", CONDA_PREFIX="")
+def _exec(lab, folder, *words, **more):
+    variables = dict(os.environ, PATH="/absent", VIRTUAL_ENV="", CONDA_PREFIX="") | more
     variables |= {"ECONODE_HOME": f"{lab.folder}/buyer", "ECONODE_CACHE": f"{lab.folder}/cache"}
     command = [*make_command("node.cli"), "exec", "--yes", *words]
     return subprocess.run(
@@ -76,8 +82,16 @@ def _exec(lab, folder, *words):
     )
 
 
-def test_the_seller_lacks_make_and_the_error_names_the_remedy(lab, tmp_path):
-    assert "--with make" in _exec(lab, tmp_path, "make").stderr
+@pytest.mark.parametrize("install", [install_with_npm, install_with_cargo, install_with_go])
+def test_a_project_runs_with_its_packages_and_the_toolchain_of_home(lab, tmp_path, install):
+    project = install(tmp_path)
+    before = read_tree(project.folder / "node_modules")
+    for _ in range(2):
+        words = "--include", project.unit, "--", *project.command
+        done = _exec(lab, project.folder, *words, **project.variables)
+        assert (done.returncode, done.stdout.split()[-1:]) == (0, ["42"]), done.stderr
+        assert f"lacks {project.command[0]}; conda-forge has" in done.stderr
+    assert read_tree(project.folder / "node_modules") == before
 
 
 @pytest.mark.parametrize(

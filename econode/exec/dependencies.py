@@ -1,0 +1,79 @@
+"""Takes along the installed packages of other languages than Python: `econode.project.languages`.
+
+A folder such as node_modules is part of the project's scan. A cache's files go like included ones.
+"""
+
+import mmap
+import os
+import re
+import sys
+from collections.abc import Iterator
+from contextlib import closing
+
+from econode.exec.environment import Environment
+from econode.folders.project import Project
+from econode.folders.scope import Extra, ExtraKind, Scope, is_within
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.machine.platforms import MACHINE, read_glibc
+from econode.project import languages
+from econode.project.distributions import GLIBC_SYMBOL_VERSION, PROGRAM_MAGIC
+from econode.project.target import Target
+
+_FOLDER = b".dependencies"
+"""The folder of the caches' files in the manifest of included files."""
+_LIBRARY = re.compile(rb"\.(node|so|dylib)(\.\d+)*$")
+
+
+def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
+    """The nearest lock file of each language, if this machine's cache has any of its packages."""
+    folders = [x for x in (working_folder, *list_parents(working_folder)) if is_within(x, root)]
+    for language in languages.LANGUAGES:
+        name = os.fsencode(language.cache.lock) if language.cache else b""
+        found = (os.path.join(folder, name) for folder in folders if name)
+        if (lock := next(filter(os.path.isfile, found), None)) and languages.list_cached(lock):
+            yield Extra(ExtraKind.DEPENDENCIES, lock)
+
+
+def add_caches(environment: Environment, scope: Scope) -> None:
+    """Add what the agreed lock files need. Raises OSError or Problem."""
+    for extra in list_locks(scope.working_folder, scope.root):
+        language = languages.find_by_lock(extra.path)
+        if not (language and language.cache and scope.allows_dependencies(extra.path)):
+            continue
+        top = _FOLDER + b"/" + language.name.encode()
+        files = languages.list_cached(extra.path)
+        # The index of hashes is kept for the cache's folder, so all projects share it.
+        with closing(Project(os.path.commonpath(map(os.path.dirname, files.values())))) as cache:
+            for name, typed in files.items():
+                path = top + b"/" + os.fsencode(name)
+                location = os.path.realpath(os.fsencode(typed))
+                entry, _ = cache.read_file(path, location, os.stat(location), lambda _: None)
+                environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
+                environment.entries[path] = entry
+                environment.locations[path] = location
+            cache.save_index(environment.locations)
+        mounts = ((top + b"/" + x.encode(), target.encode()) for x, target in language.cache.mounts)
+        environment.mounts += tuple(x for x in mounts if x[0] in environment.entries)
+        environment.variables |= language.cache.variables
+
+
+def find_unrunnable(shipment: Shipment, target: Target) -> str:
+    """Why the compiled parts of the folders of packages would not run at a seller; empty if so."""
+    is_same_system = (sys.platform, MACHINE) == ("linux", target.machine)
+    if not shipment.scan.dependencies or (is_same_system and read_glibc() <= target.glibc):
+        return ""
+    for path, entry in shipment.scan.entries.items():
+        may_be_compiled = entry.recipe and (entry.mode & 0o100 or _LIBRARY.search(path))
+        if not (may_be_compiled and is_within(path, *shipment.scan.dependencies)):
+            continue
+        with open(shipment.project.prefix + path, "rb") as file:
+            if file.read(4) not in PROGRAM_MAGIC:
+                continue
+            if not is_same_system:
+                return f"{os.fsdecode(path)} is not compiled for its Linux on {target.machine}"
+            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+                needed = max(map(int, GLIBC_SYMBOL_VERSION.findall(content)), default=0)
+        if (2, needed) > target.glibc:
+            return f"{os.fsdecode(path)} needs glibc 2.{needed}, and it has 2.{target.glibc[1]}"
+    return ""

@@ -1,0 +1,66 @@
+"""Offers a program that a seller lacks from conda-forge, in the version that is used at home."""
+
+import os
+import re
+from contextlib import closing, suppress
+
+from econode.environments.conda_solving import describe_tools
+from econode.environments.program_packages import Toolchain, read_home_version
+from econode.errors import Error
+from econode.exec.display import YES, Display
+from econode.folders.consent import Consent
+from econode.folders.history import History
+from econode.problem import Problem
+from econode.project.target import Target
+
+_TOPIC = "toolchains"
+
+
+def offer_toolchain(
+    toolchain: Toolchain,
+    program: str,
+    seller: str,
+    target: Target,
+    consent: Consent,
+    display: Display,
+    is_confirmed: bool,
+) -> str:
+    """Return the value for `--with`. Raises Problem if none exists, or the user does not agree."""
+    home_version = read_home_version(toolchain, os.fsdecode(consent.widest_root))
+    try:
+        spec, version = _choose_version(toolchain.package, home_version, target)
+    except Error as error:
+        detail = f"{seller} lacks {program}, and conda-forge does not supply it: {error.detail}"
+        raise Problem(error.type, detail, remedy=error.remedy) from None
+    line = f"{seller} lacks {program}; conda-forge has {toolchain.package} {version}"
+    if home_version:
+        line += ", as at home" if version == home_version else f", and you have {home_version}"
+    key = toolchain.package.encode()
+    with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
+        if is_confirmed or history.get(_TOPIC, key) is not None:
+            display.print_status_once(f"{line}, so that goes along")
+            return spec
+        if display.can_ask():
+            display.print_status(line)
+            if display.ask("Bring it, also for later runs? [y/N]") in YES:
+                history.put(_TOPIC, {key: b""})
+                return spec
+    raise Problem("seller-failed", line, remedy=f"--with {spec} brings it, and so does --yes")
+
+
+def _choose_version(package: str, wanted: str, target: Target) -> tuple[str, str]:
+    """The closest version that conda-forge has: how to ask for it, and its full number."""
+    numbers = wanted.split(".") if wanted else []
+    for length in range(len(numbers), 0, -1):
+        spec = f"{package}={'.'.join(numbers[:length])}"
+        with suppress(Error):  # a shorter number allows more, and the last try names the cause
+            return spec, _read_version(package, describe_tools([spec], target))
+    return package, _read_version(package, describe_tools([package], target))
+
+
+def _read_version(package: str, description: bytes) -> str:
+    """An archive is named NAME-VERSION-BUILD."""
+    found = re.search(
+        rb"/%b-(\d[^-/]*)-[^-/]+\.(conda|tar)" % re.escape(package.encode()), description
+    )
+    return found[1].decode() if found else "of an unknown version"

@@ -1,0 +1,132 @@
+"""Says where each language keeps its installed packages. A further language is a row of LANGUAGES.
+
+Each `econode exec` loads this, so it imports little.
+"""
+
+import glob
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import NamedTuple
+
+_CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
+_CRATES_IO_FOLDERS = ("index.crates.io-1949cf8c6b5b557f", "index.crates.io-6f17d22bba15001f")
+"""How cargo names crates.io in its cache: since release 1.85, and before."""
+_CRATE = re.compile(r"[A-Za-z0-9_-]{1,64}")
+_VERSION = re.compile(r"[\w.+-]{1,100}", re.ASCII)
+_GO_MODULE = re.compile(r"(?m)^([\w~-][\w.~-]*(?:/[\w~-][\w.~-]*)*) (v[\w.+-]+?)(/go\.mod)? h1:")
+"""Matches a line of go.sum. No part of the module's path begins with a dot."""
+_GO_PROXY = "/run/dependencies/go"
+
+CachedFiles = Iterator[tuple[str, str]]
+"""Each file's path below the cache at a seller, and its location on this machine."""
+
+
+class Cache(NamedTuple):
+    """A cache outside the project, of which a seller gets what the project's `lock` file names.
+
+    `list_files` takes the lock's text. Each of `mounts` shows a subfolder of those files read-only
+    at a path of the container. `variables` make the tool use them, and ask no server.
+    """
+
+    lock: str
+    list_files: Callable[[str], CachedFiles]
+    mounts: tuple[tuple[str, str], ...]
+    variables: Mapping[str, str]
+
+
+class Language(NamedTuple):
+    """A language's packages are in a `cache`, or in a `folder` of the project.
+
+    That folder's links are followed if their targets' paths contain `linked_from`.
+    """
+
+    name: str
+    folder: bytes = b""
+    linked_from: bytes = b""
+    cache: Cache | None = None
+
+
+def _list_crates(lock: str) -> CachedFiles:
+    """The archives of the crates from crates.io, and their entries in its index."""
+    import tomllib
+
+    registry = os.path.join(os.getenv("CARGO_HOME") or os.path.expanduser("~/.cargo"), "registry")
+    # A mirror of crates.io has a folder of its own. The lock's checksums tell cargo what is right.
+    sources = sorted(
+        glob.glob("*", root_dir=f"{registry}/index"), key=lambda x: x not in _CRATES_IO_FOLDERS
+    )
+    for package in tomllib.loads(lock).get("package", ()):
+        name, version = str(package.get("name")), str(package.get("version"))
+        is_valid = _CRATE.fullmatch(name) and _VERSION.fullmatch(version)
+        if package.get("source") != _CRATES_IO or not is_valid:
+            continue
+        parents = {1: "1", 2: "2", 3: f"3/{name[0]}"}.get(len(name), f"{name[:2]}/{name[2:4]}")
+        entry = f".cache/{parents}/{name}".lower()
+        for kind, path in (("cache", f"{name}-{version}.crate"), ("index", entry)):
+            found = (f"{registry}/{kind}/{source}/{path}" for source in sources)
+            if location := next(filter(os.path.isfile, found), None):
+                yield f"{kind}/{path}", location
+                if kind == "index":
+                    yield "index/config.json", f"{location.removesuffix(path)}config.json"
+
+
+def _list_go_modules(lock: str) -> CachedFiles:
+    """The cache's downloads have the layout of a proxy, so Go reads them as one."""
+    workspace = (os.getenv("GOPATH") or os.path.expanduser("~/go")).split(os.pathsep)[0]
+    downloads = f"{os.getenv('GOMODCACHE') or f'{workspace}/pkg/mod'}/cache/download"
+    for module, version, is_only_described in _GO_MODULE.findall(lock):
+        stem = re.sub("[A-Z]", lambda found: f"!{found[0].lower()}", f"{module}/@v/{version}")
+        for suffix in (".mod", ".info") if is_only_described else (".zip",):
+            if os.path.isfile(location := f"{downloads}/{stem}{suffix}"):
+                yield f"proxy/{stem}{suffix}", location
+
+
+_CARGO = Cache(
+    "Cargo.lock",
+    _list_crates,
+    tuple(
+        (kind, f"~/.cargo/registry/{kind}/{folder}")
+        for kind in ("cache", "index")
+        for folder in _CRATES_IO_FOLDERS
+    ),
+    {"CARGO_NET_OFFLINE": "true"},
+)
+_GO = Cache(
+    "go.sum",
+    _list_go_modules,
+    (("proxy", _GO_PROXY),),
+    # Without -modcacherw, Go's unpacked modules could not be deleted.
+    {"GOPROXY": f"file://{_GO_PROXY}", "GOFLAGS": "-modcacherw", "GOTOOLCHAIN": "local"},
+)
+LANGUAGES = (
+    Language("node", folder=b"node_modules"),
+    Language("r", folder=b"renv/library", linked_from=b"/renv/cache/"),
+    Language("rust", cache=_CARGO),
+    Language("go", cache=_GO),
+)
+FOLDER_NAMES = frozenset(os.path.basename(x.folder) for x in LANGUAGES if x.folder)
+
+
+def find_by_folder(path: bytes) -> Language | None:
+    """The language whose installed packages are at this path."""
+    return next(
+        (x for x in LANGUAGES if x.folder and (b"/" + path).endswith(b"/" + x.folder)), None
+    )
+
+
+def find_by_lock(location: bytes) -> Language | None:
+    name = os.fsdecode(os.path.basename(location))
+    return next((x for x in LANGUAGES if x.cache and x.cache.lock == name), None)
+
+
+def list_cached(location: bytes) -> dict[str, str]:
+    """The cached files that a lock file names; none if it cannot be read, as its tool will say."""
+    language = find_by_lock(location)
+    try:
+        with open(location, encoding="utf-8-sig") as file:
+            return (
+                dict(language.cache.list_files(file.read())) if language and language.cache else {}
+            )
+    except (OSError, ValueError, AttributeError, TypeError, RecursionError):
+        return {}
