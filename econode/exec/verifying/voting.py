@@ -78,6 +78,10 @@ class Verdict:
     doubted: list[Witness] = field(default_factory=list)
 
 
+def _weigh(parts: Parts) -> int:
+    return sum(part.weight for part in parts.values() if not part.is_incidental)
+
+
 class Vote:
     """Decides on one command, or on one input of a sweep. `variation` may be shared among those.
 
@@ -98,6 +102,8 @@ class Vote:
         self._recruit = recruit
         self._variation = variation
         self._runs: dict[Witness, list[Result]] = {}
+        self._varied = defaultdict[Witness, Parts](dict)
+        """The parts in which each witness's runs of this command have differed."""
         self._failed: list[Witness] = []
         """Those that could not run the command, or could not repeat it."""
         self._obstacle = ""
@@ -147,7 +153,8 @@ class Vote:
         runs = self._runs.setdefault(witness, [])
         runs.append(result)
         if len(runs) > 1:
-            self._variation[witness.peer].update(self._compare(runs[0], result).parts)
+            self._varied[witness] |= self._compare(runs[0], result).parts
+            self._variation[witness.peer].update(self._varied[witness])
 
     def _add_witnesses(self, count: int) -> bool:
         while len(self._runs) < count:
@@ -204,8 +211,12 @@ class Vote:
         varying = {
             address: part for address, part in found.parts.items() if address not in disputed
         }
-        weight = sum(part.weight for part in varying.values() if not part.is_incidental)
-        return EXIT_CODE in varying or weight > _VARYING_RATIO_MAX * found.equal_weight
+        # A part that has varied at both is equal only by chance.
+        both = self._varied[witness].keys() & self._varied[other].keys()
+        lucky = {x: self._varied[witness][x] for x in both if not is_covered(x, found.parts)}
+        varying |= lucky
+        equal_weight = max(0, found.equal_weight - _weigh(lucky))
+        return EXIT_CODE in varying or _weigh(varying) > _VARYING_RATIO_MAX * equal_weight
 
     def _list_lost_parts(self, loser: Witness, winner: Witness, third: Witness) -> Parts:
         """The stable parts in which two witnesses agree with each other, and not with `loser`."""
@@ -248,7 +259,9 @@ class Vote:
         return verdict
 
     def _accept(self, winner: Witness, other: Witness) -> Verdict:
-        varying = list(self._list_differences(winner, other).values())
+        # A part that the repeats saw vary is named even if these two results happen to share it.
+        seen = self._varied[winner] | self._varied[other]
+        varying = list((seen | self._list_differences(winner, other)).values())
         if self._varies_throughout(winner, other):
             self._obstacle = "the result varies throughout"
             verdict = self._make_verdict(Finding.UNCHECKED)

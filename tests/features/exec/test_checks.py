@@ -8,7 +8,7 @@ import struct
 import threading
 import zipfile
 from collections import defaultdict
-from itertools import count
+from itertools import count, cycle
 from types import SimpleNamespace
 from unittest.mock import Mock
 
@@ -209,7 +209,7 @@ def test_an_unseeded_generator_blames_nobody(vote):
         lambda: f"{dice.random()}\n": {Finding.UNCHECKED},
         lambda: {"w.bin": b"\0" + dice.randbytes(900), "": "rows 7"}: {Finding.UNCHECKED},
         lambda: f"rows 7, first {dice.random()}": {Finding.AGREE_IN_PART},
-        lambda: f"die {dice.randint(1, 6)}": {Finding.AGREE, Finding.UNCHECKED},
+        lambda: f"die {dice.randint(1, 6)}": set(Finding) - {Finding.OUTVOTED, Finding.DIFFER},
     }
     for program, findings in programs.items():
         assert {vote(program, program, program).finding for _ in range(20)} <= findings
@@ -296,6 +296,16 @@ def test_a_coin_in_a_longer_command_is_seldom_blamed(vote, run_ms):
 
     verdicts = [vote(*(Machine(toss, run_ms=run_ms) for _ in range(3))) for _ in range(100)]
     assert sum(map(is_blamed, verdicts)) <= 2
+
+
+@pytest.mark.parametrize(
+    ("text", "finding"), [("best of 3: {}", Finding.AGREE_IN_PART), ("{}", Finding.UNCHECKED)]
+)
+def test_a_random_choice_is_not_confirmed_by_a_run_that_happens_to_agree(vote, text, finding):
+    choices = (cycle(digits) for digits in ("123", "223", "132"))
+    verdict = vote(*(lambda x=x: text.format(next(x)) for x in choices))
+    assert verdict.finding is finding
+    assert len(verdict.varying) == 1
 
 
 def test_a_witness_that_withholds_a_file_is_dropped_and_doubted(vote):
