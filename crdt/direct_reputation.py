@@ -199,5 +199,6 @@ def _weigh_witnesses(witnesses_ppm: int, unconfirmed_ppm: int, heard_share_ppm: 
     in_score_ppm = _WHOLE_SCORE_AS_LOSS_PPM * heard_share_ppm // PPM
     lone_ppm = max(_LONE_LOSS_PPM_MIN, _LONE_LOSS_PPM_MAX - in_score_ppm)
     confirming_ppm = max(0, witnesses_ppm - unconfirmed_ppm)
-    loss_ppm = (lone_ppm * witnesses_ppm + _CONFIRMED_LOSS_PPM * confirming_ppm) // PPM
+    # Unconfirmed complaints do not add up, or a false one would gain from a rare real failure.
+    loss_ppm = (lone_ppm * min(PPM, witnesses_ppm) + _CONFIRMED_LOSS_PPM * confirming_ppm) // PPM
     return min(_HEARD_LOSS_PPM_MAX, loss_ppm)

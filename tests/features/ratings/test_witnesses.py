@@ -51,6 +51,13 @@ def test_one_report_decides_equal_auctions_and_only_close_ones(credits, report, 
             assert score(before) < reported < score(before, liars.CLOSE_PRICE_RATIO)
 
 
+def test_a_false_report_gains_nothing_from_rare_real_failures():
+    rare = WorkTally(SELLER, 0, 24, failed=1, paid=100 * PPM)
+    tallies = dict.fromkeys(TWELVE, PRAISE) | {BOB: rare, CY: rare}
+    reported = score(judge(tallies | {ANN: WORST}, TWELVE))
+    assert reported < score(judge(tallies, TWELVE), liars.CLOSE_PRICE_RATIO)
+
+
 @pytest.mark.parametrize("credits", [FIVE, TWELVE], ids=["five", "twelve"])
 @pytest.mark.parametrize("reporters", [(FOUNDER, ANN, BOB), (ANN, BOB, CY)])
 def test_three_reports_outweigh_any_praise_until_they_fade(credits, reporters):
