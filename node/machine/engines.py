@@ -2,6 +2,7 @@
 
 import fcntl
 import os
+import re
 import socket
 import struct
 from array import array
@@ -16,6 +17,8 @@ _GET_DRIVER = 3
 _DRIVER_INFO_BYTES = 196
 _BRIDGED_DRIVERS = ("veth", "tun")
 """Engines link a container by a veth pair, or by a tap device if they run without root."""
+_UNNAMED_VOLUME = re.compile(r"(?m)^\S+ \S+ \S+ \S*/volumes/([0-9a-f]{64})/_data (\S+) ")
+"""Matches a line of mountinfo. An engine names a volume by a random number if the user does not."""
 
 
 class Engine(StrEnum):
@@ -37,6 +40,16 @@ def find_engine() -> Engine | None:
     if (ROOT / "run/.containerenv").exists():
         return Engine.PODMAN
     return Engine.DOCKER if (ROOT / ".dockerenv").exists() else None
+
+
+def find_unnamed_volume(folder: Path) -> str:
+    """The engine's name for the volume of a folder, if the user gave it none; otherwise empty."""
+    try:
+        mounts = (ROOT / "proc/self/mountinfo").read_text(errors="replace")
+    except OSError:
+        return ""
+    volumes = _UNNAMED_VOLUME.findall(mounts)
+    return next((name for name, place in volumes if folder.resolve().is_relative_to(place)), "")
 
 
 @cache

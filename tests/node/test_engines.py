@@ -3,6 +3,7 @@
 import os
 import socket
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -103,3 +104,11 @@ def test_an_interrupted_move_leaves_one_home_and_is_completed(tmp_path, monkeypa
     old.mkdir()
     assert "stays unused" in move_home(old, new)
     assert old.exists()
+
+
+@pytest.mark.parametrize(("name", "is_found"), [("0f" * 32, True), ("econode", False)])
+def test_a_home_in_a_volume_without_a_name_is_noticed(root, name, is_found):
+    line = f"801 790 254:0 /var/lib/docker/volumes/{name}/_data /data rw - ext4 /dev/vda rw\n"
+    root("proc/self/mountinfo", f"790 700 0:50 / / rw - overlay overlay rw\n{line}")
+    assert engines.find_unnamed_volume(Path("/data")) == name * is_found
+    assert engines.find_unnamed_volume(Path("/database")) == ""

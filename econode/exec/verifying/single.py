@@ -2,7 +2,8 @@
 
 import os
 import stat
-from contextlib import suppress
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
@@ -23,9 +24,18 @@ from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
 
 
+@contextmanager
+def _tell_of_interrupt(launch: Launch) -> Iterator[None]:
+    try:
+        yield
+    except KeyboardInterrupt:
+        launch.display.print_status(f"job {launch.job} is cancelled, and its results are dropped")
+        raise
+
+
 def run_checked(launch: Launch, make_own: MakeOwnWitness | None) -> int:
     """Returns the exit code. Raises Problem or OSError."""
-    with launch.fail_job_on_error(), open_scratch() as folder:
+    with _tell_of_interrupt(launch), launch.fail_job_on_error(), open_scratch() as folder:
         if launch.options.after is not None:
             from econode.exec.following import resolve_after  # slow to import
 

@@ -52,7 +52,8 @@ async def claim(
         raise Problem(
             "used-invitation",
             "this invitation was already used or revoked",
-            remedy="ask for another one",
+            remedy="if you have joined by it before, your key and credits are in that home, or in"
+            " that container's volume. Otherwise ask for another one",
             status=410,
         )
     return credits

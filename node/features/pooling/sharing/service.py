@@ -110,7 +110,7 @@ class Sharing(RosterListener):
             priority=settings.sharing.priority,
             cores=min(count_workers(settings), resources.cores),
             memory_bytes=settings.agent.memory_bytes
-            or (total_bytes // 2 if is_idle else total_bytes),
+            or (max(total_bytes // 2, resources.memory_bytes) if is_idle else total_bytes),
             hours=settings.sharing.hours,
             on_battery=settings.sharing.on_battery,
             paused=is_paused(settings.sharing, datetime.now()),

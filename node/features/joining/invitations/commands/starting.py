@@ -17,7 +17,7 @@ from node.features.joining.invitations.commands.roles import (
 from node.features.joining.invitations.commands.service import start_service
 from node.features.joining.invitations.commands.sharing import describe_sharing, serves_only_own
 from node.features.joining.invitations.commands.upgrading import offer_upgrade
-from node.machine.engines import find_bridged
+from node.machine.engines import find_bridged, find_unnamed_volume
 from node.problem import Problem
 
 if TYPE_CHECKING:
@@ -72,6 +72,12 @@ def _greet(start: Start, config: "Config") -> None:
         tell_opening(client, as_json)
         for warning in client.status().warnings:
             hint(f"warning: {warning}", as_json)
+        if volume := find_unnamed_volume(start.home.path):
+            hint(
+                "warning: this peer's key and credits are in a volume without a name, which"
+                f" `--rm` deletes. A new container needs `-v {volume}:/data`",
+                as_json,
+            )
         if roles is not None and not as_json:
             roles.join(_ROLES_WAIT_SECONDS)
         _print_next_command(start)
