@@ -9,7 +9,7 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 ROOT = Path(__file__).resolve().parent.parent.parent
-LAYERS = ("identity", "crdt", "protocols", "node")
+LAYERS = ("identity", "crdt", "protocols", "node", "econode")
 FOLDERS = tuple(f"{ROOT / layer}/" for layer in LAYERS)
 DECODERS = {
     *("schema.decode", "schema.convert", "cbor.decode", "cbor.decode_hop", "cbor.decode_wide"),

@@ -19,7 +19,9 @@ import atheris
 
 with (
     contextlib.redirect_stderr(io.StringIO()),  # it names each module
-    atheris.instrument_imports(include=["identity", "crdt", "protocols", "node", "multiaddr"]),
+    atheris.instrument_imports(
+        include=["identity", "crdt", "protocols", "node", "econode", "multiaddr"]
+    ),
 ):
     from tests.fuzz.corpus import read_corpus
     from tests.fuzz.hunt import Hunt, hunt

@@ -15,7 +15,9 @@ from econode.schemas.commands import CommandBid, CommandBids
 def test_consent_and_held_results_go_before_the_price(is_confirmed, holder, winner, reason):
     bids = [CommandBid(x, x, "", 4, 4, rate=rate) for x, rate in (("old", 0.3), ("new", 0.1))]
     link = SimpleNamespace(call=lambda *_, **__: CommandBids(tuple(bids), 3_600))
-    options = SimpleNamespace(on=None, cores=None, bid=100, is_confirmed=is_confirmed)
+    options = SimpleNamespace(
+        on=None, cores=None, bid=100, is_confirmed=is_confirmed, is_checked=False
+    )
     auction = Auction(options, link, "make", {"old"})
     auction.holder = holder
     best = auction.list_bids()[0]

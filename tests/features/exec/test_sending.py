@@ -291,7 +291,7 @@ def test_the_question_comes_before_any_large_file_is_read(tmp_path, monkeypatch)
 def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key(tmp_path):
     def pack(*files):
         environment = Environment(b"", b"")
-        packer = EnvironmentPacker(SimpleNamespace(variables={}), screen)
+        packer = EnvironmentPacker(SimpleNamespace(variables={}, tools=()), screen)
         packer._add_files(environment, str(tmp_path), list(files))
         return [os.path.basename(path).decode() for path in environment.locations]
 

@@ -75,7 +75,8 @@ def test_a_commands_note_explains_only_its_own_winner():
     found = CommandBids((ann, bob), 3_600)
     notes = ["winning bid of ann: 1,080 credits a core-hour; it has your files"]
     assert explain_command(ann, found, notes) == "it has your files"
-    assert explain_command(bob, found, notes) == "it is cheaper"
+    assert explain_command(bob, found, notes) == "it checks the result of another seller"
+    assert explain_command(bob, found, []) == "it is cheaper"
 
 
 def make_place(offering, idle):
