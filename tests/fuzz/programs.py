@@ -88,9 +88,12 @@ def make_results():
 
 def compare_result(data):
     """Compare a file of a checked command with near copies of it. No content may raise."""
+    names = set()
     with tempfile.TemporaryDirectory() as folder:
         first, second = Path(folder, "first"), Path(folder, "second")
         first.write_bytes(data)
         for position in {len(data) // 2, len(data) - 3} & set(range(len(data))):
             second.write_bytes(data[:position] + bytes([data[position] ^ 1]) + data[position + 1 :])
-            FileDiffer("file").compare(("file",), first, second)
+            parts = FileDiffer("file").compare(("file",), first, second)
+            names |= {part.name.split()[0] for part in parts.values()}
+    return " ".join(sorted(names))
