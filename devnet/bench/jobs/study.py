@@ -92,8 +92,9 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
             night.lab.environment["CONDA_CHANNEL_ALIAS"] = folder.as_uri()
             night.gather([BOB])
             refusal = _type_command(folder, project, "exec", "--", _MAKE)
-            if not refusal.exit_code or f"--with {_MAKE}" not in " ".join(refusal.text.split()):
-                detail = f"expected an error that names --with {_MAKE}, got {refusal.text[-500:]}"
+            lack = f"has no program '{_MAKE}'"
+            if not refusal.exit_code or lack not in " ".join(refusal.text.split()):
+                detail = f"expected an error that says `{lack}`, got {refusal.text[-500:]}"
                 raise Problem("bench-jobs", detail)
             for number, (title, (path, text)) in enumerate(_EDITS.items()):
                 progress(f"study, {title}")

@@ -700,23 +700,6 @@ def test_a_seller_that_shared_before_runs_no_command_until_it_agrees(lab, user):
     user.sh("true")
 
 
-def test_both_owners_learn_that_containers_do_not_work(lab, user, tmp_path):
-    lab.nodes["seller"].kill()
-    hiding = "import shutil; find = shutil.which\n"
-    hiding += "shutil.which = lambda name, **more: None if name == 'bwrap' else find(name, **more)"
-    (tmp_path / "sitecustomize.py").write_text(hiding)
-    lab.environment["PYTHONPATH"] = str(tmp_path)
-    lab.start("seller")
-
-    def has_remedy(text):
-        return NOT_INSTALLED in text
-
-    lab.wait(
-        "seller", lambda x: any(map(has_remedy, x.ask("GET", "/v1/status")["warnings"])), "warn"
-    )
-    wait_until(lambda: has_remedy(user.sh("true", code=125)[1]), "the remedy", 60)
-
-
 def test_a_command_shows_in_awards_prices_and_its_sellers_record(lab, user):
     user.sh("sleep 0.1; : secret", "--on", seller := lab.peer_ids["seller"])
     with lab.connect("buyer") as node:
@@ -788,3 +771,21 @@ def test_avoidance_awards_and_scores_outlast_a_restart(lab, user):
         assert "avoids it" in user.sh("true", code=125)[1]
     finally:
         user.type("peers", "--unavoid", seller)
+
+
+def test_both_owners_learn_that_containers_do_not_work(lab, user, tmp_path):
+    """This leaves the seller without containers, so it is the last test here."""
+    lab.nodes["seller"].kill()
+    hiding = "import shutil; find = shutil.which\n"
+    hiding += "shutil.which = lambda name, **more: None if name == 'bwrap' else find(name, **more)"
+    (tmp_path / "sitecustomize.py").write_text(hiding)
+    lab.environment["PYTHONPATH"] = str(tmp_path)
+    lab.start("seller")
+
+    def has_remedy(text):
+        return NOT_INSTALLED in text
+
+    lab.wait(
+        "seller", lambda x: any(map(has_remedy, x.ask("GET", "/v1/status")["warnings"])), "warn"
+    )
+    wait_until(lambda: has_remedy(user.sh("true", code=125)[1]), "the remedy", 60)
