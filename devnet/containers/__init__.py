@@ -1,1 +1,1 @@
-"""What the containers of compose.yaml run."""
+"""Programs that the services of compose.yaml run."""

@@ -28,7 +28,7 @@ def move_home(old: Path, new: Path) -> str:
             old.rename(retired)
             os.sync()
     if not retired.exists():
-        return "there is no former home to move"
+        return "the old volume has no folder of this peer, so nothing is moved"
     if copy.exists():
         copy.rename(new)
         os.sync()

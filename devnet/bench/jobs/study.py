@@ -93,8 +93,9 @@ def run_study(full: bool, directory: Path | None, progress: Progress) -> Iterato
             night.gather([BOB])
             refusal = _type_command(folder, project, "exec", "--", _MAKE)
             lack = f"has no program '{_MAKE}'"
-            if not refusal.exit_code or lack not in " ".join(refusal.text.split()):
-                detail = f"expected an error that says `{lack}`, got {refusal.text[-500:]}"
+            said = " ".join(refusal.text.split())
+            if not refusal.exit_code or lack not in said or f"--with {_MAKE}" in said:
+                detail = f"expected `{lack}` and no guessed package, got {refusal.text[-500:]}"
                 raise Problem("bench-jobs", detail)
             for number, (title, (path, text)) in enumerate(_EDITS.items()):
                 progress(f"study, {title}")

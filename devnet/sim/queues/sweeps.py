@@ -253,7 +253,7 @@ def simulate_accidents(seed: int) -> Result:
 
 
 def simulate_attended(seed: int) -> Result:
-    """The same accidents in an attended sweep. No input fails on the buyer's own machine."""
+    """Simulate an attended sweep with failing sellers. No input fails on the buyer's machine."""
     dice = random.Random(seed)
     sellers = _draw_sellers(dice, may_retry=False)
     count = dice.randint(5, 60)

@@ -40,7 +40,7 @@ class Recruiter:
         self._asked_s = time.monotonic()
         self.standings: dict[str, SellerStanding] = {}
         self._refusals: dict[str, str] = {}
-        """Why each of these sellers is no witness."""
+        """By PeerId: the reason why a seller cannot run the check."""
         self._may_run_here: bool | None = None
         self._lock = threading.RLock()
         self._reports = 0

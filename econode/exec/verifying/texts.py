@@ -14,7 +14,7 @@ from econode.values.closeness import compare_numbers
 _HEAD_BYTES = 1 << 16
 _EXAMPLE_BYTES = 80
 _WORD_BYTES_MAX = 200
-"""A longer word is no number and no date."""
+"""The length above which a word is not searched for numbers or dates."""
 _NUMBER = re.compile(rb"(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)")
 _PADDING = re.compile(rb"\s+|(=)=+")
 _UNITS = rb"(?:[num]|\xc2\xb5)?s|secs?|seconds?|min|minutes?|it/s|s/it|[kKMG]i?B/s"

@@ -205,15 +205,29 @@ class Vote:
         unexplained = self._list_unexplained(witness, other).values()
         return witness.owner != other.owner and all(part.is_incidental for part in unexplained)
 
+    def _list_equal_by_chance(self, witness: Witness, other: Witness) -> Parts:
+        """The parts that these two results share, although their repeats did not.
+
+        Two witnesses must have had another value there, so that one alone cannot void a check.
+        """
+        differing = self._list_differences(witness, other)
+        others = [x for x in self._runs if x is not witness]
+        deviations = [self._varied[x] | self._list_differences(witness, x) for x in others]
+        deviations.append(self._varied[witness])
+        return {
+            address: part
+            for address, part in (self._varied[witness] | self._varied[other]).items()
+            if not is_covered(address, differing)
+            if sum(is_covered(address, parts) for parts in deviations) >= 2
+        }
+
     def _varies_throughout(self, witness: Witness, other: Witness) -> bool:
         found = self._compare(self._runs[witness][0], self._runs[other][0])
         disputed = self._list_disputed(witness, other)
         varying = {
             address: part for address, part in found.parts.items() if address not in disputed
         }
-        # A part that has varied at both is equal only by chance.
-        both = self._varied[witness].keys() & self._varied[other].keys()
-        lucky = {x: self._varied[witness][x] for x in both if not is_covered(x, found.parts)}
+        lucky = self._list_equal_by_chance(witness, other)
         varying |= lucky
         equal_weight = max(0, found.equal_weight - _weigh(lucky))
         return EXIT_CODE in varying or _weigh(varying) > _VARYING_RATIO_MAX * equal_weight
@@ -277,7 +291,7 @@ class Vote:
         return Verdict(finding, results, obstacle=self._obstacle)
 
     def _find_excuse(self, loser: Witness, lost: Parts) -> str:
-        """Why an honest seller could have lost this vote; empty if there is no such reason."""
+        """The reason not to blame the loser, such as another processor; empty if there is none."""
         outcomes = [runs[0].outcome for runs in self._runs.values()]
         stated = [x.conditions for x in outcomes if x.conditions and x.conditions.programs]
         codes = [run.outcome.exit_code or 0 for run in self._runs[loser]]

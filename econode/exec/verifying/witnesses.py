@@ -92,7 +92,10 @@ class SharedInput:
 
 @dataclass(frozen=True)
 class Task:
-    """What all witnesses get. A run sees the `common` entries, and in a sweep its input's `own`."""
+    """The command and the files that each witness runs.
+
+    A run sees the `common` entries, and in a sweep also its input's `own`.
+    """
 
     argv: Sequence[str]
     variables: Mapping[str, str]

@@ -143,7 +143,7 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Conditions(msgspec.Struct, frozen=True):
-    """What may make an honest run's result differ from another's. Nobody can verify them.
+    """A seller's unverified report of a run's circumstances, which may explain a difference.
 
     `processor` is a digest of the CPU's features. `programs` is one of the code that the run has
     used from outside the project, and empty if that is unknown. A run `has_grants` if it had the

@@ -209,7 +209,7 @@ def test_an_unseeded_generator_blames_nobody(vote):
         lambda: f"{dice.random()}\n": {Finding.UNCHECKED},
         lambda: {"w.bin": b"\0" + dice.randbytes(900), "": "rows 7"}: {Finding.UNCHECKED},
         lambda: f"rows 7, first {dice.random()}": {Finding.AGREE_IN_PART},
-        lambda: f"die {dice.randint(1, 6)}": set(Finding) - {Finding.OUTVOTED, Finding.DIFFER},
+        lambda: f"die {dice.randint(1, 6)}": {Finding.AGREE, Finding.UNCHECKED},
     }
     for program, findings in programs.items():
         assert {vote(program, program, program).finding for _ in range(20)} <= findings
