@@ -224,8 +224,9 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     notes.absorbed += absorbed
     sellers = _list_sellers(link, short_id)
     only_seller = sellers[0] if len(sellers) == 1 else None
+    terms = load_terms(history, short_id)
     shipment = pack(
-        project, notes.scope, only_seller, load_terms(history, short_id).may_replace_data
+        project, notes.scope, only_seller, terms.may_replace_data, git_view=terms.git_view
     )
     common = dict(shipment.entries)
     baseline = shipment.baseline

@@ -73,6 +73,8 @@ class SellerChecker:
         """Each probed seller's platform."""
         self.rates: dict[str, int] = {}
         """The rate of each checked bid, in an order's unit. Only sellers with a queue have one."""
+        self.needs_git_stand_in = False
+        """Whether the project was packed with one, which every further seller must then use."""
 
     def make_seller(self, bid: CommandBid) -> Seller:
         return Seller(self._link, bid.peer, format_peer_name(bid.peer, bid.name))
@@ -107,6 +109,8 @@ class SellerChecker:
             raise seller.make_problem(TOO_OLD.format(OUTSIDE_INCLUDES))
         if not abilities.installs_tools and self._environment_packer.tools:
             raise seller.make_problem(TOO_OLD.format("--with"))
+        if not abilities.extends_path and self.needs_git_stand_in:
+            raise seller.make_problem(TOO_OLD.format("a job that has begun with its commit"))
 
     def _bring_program(self, bid: CommandBid, probe: Probe) -> bool:
         """Offer the probed program if that is all the seller lacks. Returns whether it goes."""

@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from econode.environments.program_packages import suggest_option
 from econode.exec.including import find_model_cache
 from econode.exec.notices import Notices
+from econode.folders.git_stand_in import SEND_HISTORY, list_repositories
 from econode.folders.scope import ExtraKind, holds_home, is_within
 from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import Omission, judge_name
-from econode.project.ignoring import IGNORE_FILE
 
 _PATH_WORDS = (
     re.compile(rb"""[^\s'"`=,;:<>|&()\[\]\0]+"""),
@@ -20,6 +20,7 @@ _PATH_WORDS = (
 _MISSING_PROGRAM = re.compile(
     rb"(?m): ([\w.+-]+): (?:command )?not found\r?$|^make\S*: ([\w.+-]+): No such file"
 )
+_NO_REPOSITORY = re.compile(rb"not a git repository|historystayedhome")
 _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 
 
@@ -41,8 +42,8 @@ class FailureHints(Notices):
             program = (missing[1] or missing[2]).decode()
             if remedy := suggest_option(program):
                 yield f"the partner has no program {program}; {remedy}"
-        if b"not a git repository" in output and b".git" in self._scan.left:
-            yield f".git did not go. A line !.git in {IGNORE_FILE} sends it, with all its history"
+        if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
+            yield f"git's history did not go. {SEND_HISTORY}"
         if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
             options = " ".join(f"--include {self._names.quote(model)}" for model in models)
             yield f"your cache of Hugging Face did not go. To send it: {options}"

@@ -7,6 +7,7 @@ from econode.exec.paths import PathNames
 from econode.exec.reporting import list_paths
 from econode.folders.baseline import list_unfetched
 from econode.folders.consent import Consent
+from econode.folders.git_stand_in import SEND_HISTORY
 from econode.folders.held import Held, get_job
 from econode.folders.history import locate_history
 from econode.folders.scope import Extra, ExtraKind, is_within
@@ -52,8 +53,8 @@ class Notices:
         yield from self._describe_left(shown, proposed if is_first else proposed - set(answered))
         self._history.put(topic, {path: why.name.encode() for path, why in shown.items()})
         self._history.forget(topic, named.keys() - self._scan.left.keys())
-        if is_first and self._shipment.has_empty_repository:
-            yield "the run gets an empty git repository, since DVC needs one"
+        if obstacle := self._shipment.git.obstacle:
+            yield f"this run cannot record your commit, since {obstacle}. {SEND_HISTORY}"
         yield from self._describe_results(chained_jobs)
 
     def list_lapsed(self) -> Iterator[str]:

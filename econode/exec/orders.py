@@ -61,6 +61,7 @@ class OrderMaker:
             revision=REVISION,
             working_folder=working_folder,
             mounts=including.list_mounts(shipment) + environment.mounts,
+            programs=os.fsencode(shipment.find_git_programs()),
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
             gpus=self._options.gpus if self._checker.terms[seller.peer].gpus else 0,

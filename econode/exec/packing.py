@@ -11,7 +11,7 @@ from econode.exec.environment import Environment, EnvironmentPacker
 from econode.exec.link import Seller
 from econode.exec.notices import JOBS_NAMED, Notices
 from econode.exec.open_job import OpenJob, get_token
-from econode.folders.baseline import list_unfetched, note_abandoned
+from econode.folders.baseline import GitView, list_unfetched, note_abandoned
 from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.held import HeldResults
 from econode.folders.history import History, locate_history
@@ -66,6 +66,7 @@ class ProjectPacker:
         self._environment_packer = environment_packer
         self._checker = checker
         self._only_seller: str | None = None
+        self._git_view = GitView.NONE
         self.environments: dict[str, Environment] = {}
         self.chained_jobs: Collection[str] = ()
         """The unfetched jobs that this one follows, or that will follow it."""
@@ -91,6 +92,9 @@ class ProjectPacker:
         recipients = _name_recipients(bids)
         if len(bids) == 1 and not runs_here:
             self._only_seller = bids[0].peer
+        self._git_view = GitView.WHOLE if self._options.each is None else GitView.INPUTS
+        if not all(self._checker.get_abilities(bid.peer).extends_path for bid in bids):
+            self._git_view = GitView.NONE
         packages = self._list_packages(bids)
         self._consent.proposed |= packages
         typed = self._consent.make_scope(())
@@ -101,6 +105,7 @@ class ProjectPacker:
         asking.Question(
             self._display, self._consent, recipients, self._options.is_confirmed, self._open_project
         ).settle(self._pack)
+        self._checker.needs_git_stand_in = bool(self.shipment.git.programs)
         history = self.shipment.project.history
         size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
         if abs(size - self._auction.project_bytes) > _SIZE_STEP_BYTES:
@@ -221,6 +226,7 @@ class ProjectPacker:
             self._only_seller,
             self._consent.settings.replace_data,
             partial(make_reading_meter, self._display),
+            self._git_view,
         )
         self._display.summary.stayed_home = {
             os.fsdecode(path): omission.name.lower().replace("_", "-")

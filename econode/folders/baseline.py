@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 
 import msgspec
 
@@ -22,6 +23,15 @@ _ABANDONED = b"abandoned"
 _NAMED_BY_0_5 = b"named"
 
 
+class GitView(StrEnum):
+    """Whether a job's runs get `git_stand_in`'s files. The values are stored."""
+
+    NONE = "none"
+    WHOLE = "whole"
+    INPUTS = "inputs"
+    """Each run may lack the other runs' inputs."""
+
+
 class Terms(msgspec.Struct, frozen=True):
     """The circumstances of one job. Paths are relative to the project's root.
 
@@ -37,15 +47,22 @@ class Terms(msgspec.Struct, frozen=True):
     withheld: set[bytes] = set()
     dependencies: list[bytes] = []
     """The folders of installed packages. Changes in them are no results."""
+    git_view: GitView = GitView.NONE
 
     def is_dependency(self, path: bytes) -> bool:
         return bool(self.dependencies) and is_within(path, *self.dependencies)
+
+    def is_git_stand_in(self, path: bytes) -> bool:
+        folder, git, _ = (b"/" + path + b"/").partition(b"/.git/")
+        if self.git_view is GitView.NONE or not git:
+            return False
+        return not folder or folder[1:] + b"/.git" in self.withheld
 
     def is_withheld(self, path: bytes) -> bool:
         return not self.withheld.isdisjoint((path, *list_parents(path)))
 
 
-def make_terms(scope: Scope, scan: Scan, may_replace_data: bool) -> Terms:
+def make_terms(scope: Scope, scan: Scan, may_replace_data: bool, git_view: GitView) -> Terms:
     folders = [path for path in scope.list_paths(ExtraKind.OUTPUTS) if is_within(path, scope.root)]
     return Terms(
         scope.to_relative(scope.working_folder),
@@ -55,6 +72,7 @@ def make_terms(scope: Scope, scan: Scan, may_replace_data: bool) -> Terms:
         scan.links,
         set(scan.left),
         scan.dependencies,
+        git_view,
     )
 
 

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from econode.folders import appending, times
+from econode.folders.git_stand_in import SEND_HISTORY, read_unanswered
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults
 from econode.folders.judging import EmptyFate, Incoming, Judge, Run
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
@@ -33,6 +34,8 @@ _JOINED = "several runs added lines to it, and all were kept"
 _ONE_KEPT = "several runs made it alike, and one copy is kept; to collect lines, create it first"
 _DROPPED = "it is empty, yet tools would heed it, so it was not made here"
 _TOUCHED = "the run touched it; delete it if you do not take the held results"
+_NAMED_MAX = 8
+_GIT_STAYS = "changes to version control do not come back"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
@@ -119,7 +122,8 @@ class Delivery:
         refused = self.report.refused
         changes = {x: y for x, y in changes.items() if not self._baseline.terms.is_dependency(x)}
         if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
-            self.report.remarks[b".git/index"] = "changes to version control do not come back"
+            self.report.remarks[b".git/index"] = _GIT_STAYS
+        changes = self._drop_stand_ins(changes)
         # The seller had a link's content in its place. Removing that must not empty the target.
         removed_links = {
             path
@@ -140,6 +144,17 @@ class Delivery:
             for path, entry in changes.items()
             if path not in refused and removed_links.isdisjoint(list_parents(path))
         }
+
+    def _drop_stand_ins(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        """The `.git` folders that Econode has made hold no results, only notes of git's script."""
+        own = set(filter(self._baseline.terms.is_git_stand_in, changes))
+        if commands := sorted({f"git {x}" for x in map(read_unanswered, own) if x}):
+            named = ", ".join(commands[:_NAMED_MAX])
+            remark = f"only the commit was known there, too little for {named}. {SEND_HISTORY}"
+            self.report.remarks[b".git"] = remark
+        elif own:
+            self.report.remarks[b".git"] = _GIT_STAYS
+        return {path: entry for path, entry in changes.items() if path not in own}
 
     def _get_link_kind(self, path: bytes) -> Kind:
         return Kind.FOLDER if is_folder(self._tree.locate(path)) else Kind.FILE

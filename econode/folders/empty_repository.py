@@ -3,8 +3,6 @@
 import hashlib
 import zlib
 
-from econode.formats.commands.manifest import Entry, Kind, list_parents, make_key
-
 
 def make_files() -> dict[bytes, bytes]:
     """The content of each file, by its path in the project."""
@@ -21,11 +19,3 @@ def make_files() -> dict[bytes, bytes]:
     commit = b"tree %b\nauthor %b\ncommitter %b\n\nEmpty\n" % (tree, person, person)
     files[b".git/refs/heads/main"] = add_object(b"commit", commit) + b"\n"
     return files
-
-
-def make_entries() -> dict[bytes, Entry]:
-    entries = {}
-    for path, content in make_files().items():
-        entries[path] = Entry(path, Kind.FILE, make_key(content), 0o644)
-        entries |= {parent: Entry(parent, Kind.FOLDER) for parent in list_parents(path)}
-    return entries

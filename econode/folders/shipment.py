@@ -1,12 +1,14 @@
 """Everything that one job takes to its sellers."""
 
+import os
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from functools import cached_property
 
 from econode.folders import empty_repository
-from econode.folders.baseline import Baseline, make_terms
+from econode.folders.baseline import Baseline, GitView, make_terms
 from econode.folders.continuing import Continuation, find_continuation
+from econode.folders.git_stand_in import StandIns, list_repositories, make_stand_ins
 from econode.folders.project import LocalChunks, Project
 from econode.folders.scanning import MakeMeter, Scan, scan_project, show_nothing
 from econode.folders.scope import Scope
@@ -20,24 +22,21 @@ class Shipment:
     scan: Scan
     continuation: Continuation
     baseline: Baseline
+    git: StandIns
 
     @cached_property
     def entries(self) -> Mapping[bytes, Entry]:
         """The project as a run finds it."""
         entries = self.continuation.lay_over(self.scan.entries)
-        if self.has_empty_repository:
-            return {**entries, **empty_repository.make_entries()}
-        return entries
+        return {**entries, **self.git.entries} if self.git.entries else entries
 
-    @property
-    def has_empty_repository(self) -> bool:
-        """DVC refuses to start outside a git repository, but needs none of its content."""
-        return b".dvc/config" in self.scan.entries and b".git" in self.scan.left
+    def find_git_programs(self) -> str:
+        """The folder that must come first on a run's PATH; empty if there is none."""
+        return os.fsdecode(self.git.programs and self.project.prefix + self.git.programs)
 
     def open_chunks(self, entries: Collection[Entry]) -> LocalChunks:
         locations = self.scan.links | self.continuation.locations
-        generated = empty_repository.make_files().values()
-        return LocalChunks(self.project.prefix, entries, locations, generated)
+        return LocalChunks(self.project.prefix, entries, locations, self.git.chunks)
 
     def open_included_chunks(
         self, entries: Collection[Entry], further_locations: Mapping[bytes, bytes] = {}
@@ -52,6 +51,7 @@ def pack(
     seller: str | None,
     may_replace_data: bool = True,
     make_meter: MakeMeter = show_nothing,
+    git_view: GitView = GitView.NONE,
 ) -> Shipment:
     """Scan a project for a job at `seller`; None stands for several machines.
 
@@ -60,6 +60,21 @@ def pack(
     with project.history.lock_folder():  # else the scan could see half of a delivery
         scan = scan_project(project, scope, make_meter)
         continuation = find_continuation(project, scan, seller)
-    terms = make_terms(scope, scan, may_replace_data)
+    git = _stand_in_for_git(project, scope, scan, git_view)
+    terms = make_terms(scope, scan, may_replace_data, git_view if git.programs else GitView.NONE)
     baseline = Baseline(terms, scan.entries, continuation.overlay, continuation.sets)
-    return Shipment(project, scope, scan, continuation, baseline)
+    return Shipment(project, scope, scan, continuation, baseline, git)
+
+
+def _stand_in_for_git(project: Project, scope: Scope, scan: Scan, view: GitView) -> StandIns:
+    if b".dvc/config" in scan.entries and b".git" in scan.left:
+        # DVC refuses to start outside a git repository, but needs none of its content.
+        stand_ins = StandIns(obstacle="DVC needs a whole repository, and gets an empty one")
+        for path, content in empty_repository.make_files().items():
+            stand_ins.add_file(path, content)
+        return stand_ins
+    if view is not GitView.NONE:
+        return make_stand_ins(scope.root, scan, project.history, view is GitView.WHOLE)
+    if list_repositories(scope.root, scan):
+        return StandIns(obstacle="a partner has an older release")
+    return StandIns()

@@ -14,6 +14,7 @@ import msgspec
 
 from econode.folders.approvals import list_approvals, make_key
 from econode.folders.baseline import Terms
+from econode.folders.git_stand_in import read_unanswered
 from econode.folders.local_tree import fingerprint
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry, Kind, list_parents
@@ -72,6 +73,8 @@ class TravelJudge:
         path = entry.path
         name = os.fsdecode(path)
         terms = self._terms
+        if read_unanswered(path) and entry.kind is Kind.FILE and not entry.content:
+            return True
         if path in terms.withheld and entry.kind is not Kind.FOLDER:
             return False
         kind = self._classifier.classify(name, content)

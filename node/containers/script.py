@@ -40,7 +40,10 @@ def _list_variables(spec: Spec) -> dict[str, str]:
         variables |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")
     if spec.gpus:  # CUDA numbers only the devices that it can open
         variables[VISIBLE_DEVICES_VARIABLE] = ",".join(map(str, range(len(spec.gpus))))
-    return variables | dict(spec.variables)
+    variables |= spec.variables
+    if spec.programs:
+        variables["PATH"] = f"{spec.programs}:{variables['PATH']}"
+    return variables
 
 
 def render_start_script(spec: Spec) -> str:

@@ -46,6 +46,8 @@ class Spec:
 
     argv: Sequence[str]
     variables: Mapping[str, str]
+    programs: str = ""
+    """A folder that comes first on the PATH, whichever PATH the variables give."""
     folder: Path
     """The writable copy of the buyer's folder. No other container may use it meanwhile."""
     path: str

@@ -135,6 +135,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """Whether an array's run stays queued if the machine fails before its start. Revision 4."""
     is_checked: bool = False
     """Whether runs get an empty `~/.cache`, and report their `Conditions`. Revision 4."""
+    programs: bytes = b""
+    """A folder of the container that comes first on the PATH. From revision 5 on."""
 
     @property
     def is_whole_job(self) -> bool:

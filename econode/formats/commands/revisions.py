@@ -2,19 +2,20 @@
 
 Only this module compares revisions. Release 0.4.0 has revision 0, and ignores later fields.
 Release 0.5.0 has revision 3; revisions 1 and 2 were steps of its development. Release 0.6.0 has
-revision 4.
+revision 5, and revision 4 was such a step.
 """
 
 from typing import Self
 
 import msgspec
 
-REVISION = 4
+REVISION = 5
 """The revision of this release."""
 _REVISION_OF_LASTING_PROJECTS = 1
 _REVISION_OF_TOOLS = 2
 _REVISION_OF_QUEUE = 3
 _REVISION_OF_CHAINS = 4
+_REVISION_OF_IMAGES = 5
 
 
 class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
@@ -49,6 +50,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The seller lets an order that `follows` wait for a `Follow`. Since 0.6.0."""
     states_conditions: bool
     """The seller obeys an order that `is_checked`. Since 0.6.0."""
+    extends_path: bool
+    """The seller puts an order's `programs` on the PATH. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -67,6 +70,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             names_grants=revision >= _REVISION_OF_CHAINS,
             runs_chains=revision >= _REVISION_OF_CHAINS,
             states_conditions=revision >= _REVISION_OF_CHAINS,
+            extends_path=revision >= _REVISION_OF_IMAGES,
         )
 
 

@@ -16,7 +16,7 @@ from econode.exec.failure_hints import FailureHints
 from econode.exec.reporting import Reporter
 from econode.exec.summary import Summary
 from econode.folders.accepting import Acceptance
-from econode.folders.baseline import load_baseline
+from econode.folders.baseline import GitView, load_baseline
 from econode.folders.consent import Consent, note_sellers
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
@@ -111,6 +111,7 @@ class Trip:
         self.screen = Screen()
         self.project = None
         self.token = ""
+        self.git_view = GitView.WHOLE
 
     def open_project(self, root):
         if self.project is None or self.project.folder != os.fsdecode(root):
@@ -126,7 +127,13 @@ class Trip:
         shipment = Question(
             self.screen, consent, {seller: seller}, not self.screen.answer, self.open_project
         ).settle(
-            lambda x: pack(self.open_project(x.root), x, seller, consent.settings.replace_data)
+            lambda x: pack(
+                self.open_project(x.root),
+                x,
+                seller,
+                consent.settings.replace_data,
+                git_view=self.git_view,
+            )
         )
         history = self.project.history
         is_first = note_sellers(history, [seller])

@@ -212,6 +212,7 @@ class CommandRunner:
         return Spec(
             argv=[os.fsdecode(word) for word in order.argv],
             variables=prepared.variables | list_variables(order, grants.has_network),
+            programs=os.fsdecode(order.programs),
             folder=attempt.run.checkout.folder,
             path=os.fsdecode(order.path),
             working_folder=os.fsdecode(order.working_folder),

@@ -171,6 +171,9 @@ class LocalRuns(Place):
 
     def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
         argv, variables = self._sweep.fill_command(item)
+        variables = self._own_variables | variables | self._options.variables
+        if launcher and (programs := self._launch.packer.shipment.find_git_programs()):
+            variables["PATH"] = f"{programs}:{variables.get('PATH', os.defpath)}"
         with self._display.lock:
             if self._attendance.is_over.is_set():
                 return Outcome(128 + signal.SIGINT)
@@ -179,7 +182,7 @@ class LocalRuns(Place):
                 stdin=subprocess.DEVNULL,
                 stdout=output[STDOUT],
                 stderr=output[STDERR],
-                env=self._own_variables | variables | self._options.variables,
+                env=variables,
                 start_new_session=True,
             )
             self._processes.add(process)

@@ -143,6 +143,7 @@ class OwnWitness:
         return Spec(
             argv=self._task.argv,
             variables=variables | options.variables | {"TZ": zone},
+            programs=shipment.find_git_programs(),
             folder=project,
             path=os.fsdecode(shipment.scope.root),
             working_folder=os.fsdecode(shipment.baseline.terms.working_folder),

@@ -1,0 +1,184 @@
+"""A run's git answers as at home, or fails. The real git at home is the oracle."""
+
+import os
+import shlex
+import shutil
+import subprocess
+
+import pytest
+
+from econode.folders.baseline import GitView
+from tests.features.exec.trips import Trip, shell
+
+GIT = "git -c user.name=ann -c user.email=ann@example.invalid -c protocol.file.allow=always"
+START = f"""git init -q -b trunk .; mkdir src; echo 1 >src/a.py; echo 2 >'b c.txt'
+echo out >.gitignore
+git add -A; {GIT} commit -qm 'first words'; echo 3 >>src/a.py; {GIT} commit -qam 'second words'
+"""
+STATES = {
+    "clean": "git remote add origin git@example.invalid:ann/study.git",
+    "at a tag": f"{GIT} tag -am release v1.2",
+    "after tags": f"{GIT} tag -am x v1 HEAD~; git tag v2-rc-1; {GIT} commit --allow-empty -qm x",
+    "edited": "git tag v1; echo 4 >>'b c.txt'; echo 5 >é.txt",
+    "staged": "echo 4 >new.py; git add new.py",
+    "untracked": "mkdir more; touch more/x out",
+    "detached": "git checkout -q HEAD~",
+}
+QUESTIONS = """rev-parse HEAD; rev-parse --short HEAD; rev-parse --short=12 --verify HEAD
+rev-parse --abbrev-ref HEAD; rev-parse --symbolic-full-name HEAD; -C src rev-parse --show-prefix
+rev-parse --is-inside-work-tree --git-dir --is-shallow-repository; --git-dir .git rev-parse @
+branch --show-current; symbolic-ref -q --short HEAD; rev-list --count HEAD
+describe; describe --tags; describe --always --dirty; describe --tags --abbrev=0
+describe --dirty=+ --tags --long --abbrev=40 --match '*[0-9]*'; describe --tags --exact-match HEAD
+-c log.showsignature=false log -1 --format=%H:%ct; log -n 1 HEAD '--pretty=format:%h %cI%n%as.'
+show -s --format=%ci HEAD; status --porcelain; status -s -uno; diff --quiet; diff --name-only
+diff --cached --quiet; diff-index --quiet HEAD --; check-ignore src
+config --get remote.origin.url""".replace("\n", "; ").split("; ")
+UNKNOWN = "log", "log -1 --format=%an", "ls-files", "tag", "rev-parse HEAD~", "show HEAD:src/a.py"
+TOOLS = "sh", "cat", "wc", "sort", "find", "sha1sum"
+
+
+def ask(folder, question, path):
+    done = subprocess.run(
+        ["/bin/sh", "-c", f"git {question}"], cwd=folder, env={"PATH": path}, capture_output=True
+    )
+    return done.stdout.decode(), bool(done.returncode)
+
+
+def ask_there(trip, question, within="", has_git=True):
+    system = os.environ["PATH"]
+    if not has_git:
+        system = trip.home.with_name("programs")
+        if not system.exists():
+            system.mkdir()
+            for name in TOOLS:
+                (system / name).symlink_to(shutil.which(name))
+    programs = trip.there / trip.job.shipment.git.programs.decode()
+    return ask(trip.there / within, question, f"{programs}:{system}")
+
+
+def make_trip(tmp_path, script="", **options):
+    trip = Trip(tmp_path, START + script)
+    trip.send(**options)
+    # A container has the project at the path of home, and this copy lies elsewhere.
+    root = trip.job.shipment.project.folder
+    for answers in trip.there.glob("**/.git/econode/answers"):
+        answers.write_text(answers.read_text().replace(root, str(trip.there)))
+    return trip
+
+
+def read_all(folder):
+    return b"".join(bytes(x) + x.read_bytes() for x in folder.rglob("*") if x.is_file())
+
+
+@pytest.mark.parametrize("state", STATES)
+def test_known_questions_are_answered_as_at_home(tmp_path, state):
+    trip = make_trip(tmp_path, STATES[state])
+    at_home = {x: ask(trip.home, x, os.environ["PATH"]) for x in QUESTIONS}
+    assert {x: ask_there(trip, x, has_git=False) for x in QUESTIONS} == at_home
+    assert not list(trip.there.glob(".git/econode/unanswered/*"))
+
+
+@pytest.mark.parametrize("has_git", [False, True])
+def test_other_questions_fail_and_are_named(tmp_path, has_git):
+    trip = make_trip(tmp_path, "git tag nightly")
+    for question in (*UNKNOWN, "describe --tags --match 'v*'", "config user.name"):
+        assert ask_there(trip, question, has_git=has_git) == ("", True), question
+    assert ask_there(trip, "rev-list HEAD | wc -l", has_git=has_git) == ("2\n", False)
+    assert ask_there(trip, "version", has_git=has_git)[0].startswith("git version")
+    assert not trip.fetch().refused
+    assert "git log, git ls-files, git rev-list, git rev-parse" in (text := trip.screen.read())
+    assert "!.git" in text
+    assert ask(trip.there, "ls-files", os.environ["PATH"]) == ("", True)
+
+
+def test_other_repositories_get_the_real_git(tmp_path):
+    trip = make_trip(tmp_path)
+    script = f"init -q -b new out && cd out && {GIT} commit --allow-empty -qm x && git branch"
+    assert ask_there(trip, script) == ("* new\n", False)
+    assert ask_there(trip, "-C out log --format=%s") == ("x\n", False)
+    assert ask_there(trip, "-C / version", has_git=False)[0].startswith("git version")
+    assert not list(trip.there.glob(".git/econode/unanswered/*"))
+
+
+@pytest.mark.parametrize(
+    ("change", "view", "status"),
+    [
+        ("echo 2 >'b c.txt'", GitView.WHOLE, ""),
+        ("echo 9 >src/a.py", GitView.WHOLE, " M src/a.py\n"),
+        ("rm src/a.py", GitView.WHOLE, " D src/a.py\n"),
+        ("rm src/a.py", GitView.INPUTS, ""),
+    ],
+)
+def test_the_runs_own_changes_count(tmp_path, change, view, status):
+    trip = Trip(tmp_path, START + "touch -d 2020-01-01 src/a.py 'b c.txt' .gitignore")
+    trip.git_view = view
+    trip.send()
+    shell(trip.there, change)
+    assert ask_there(trip, "status --porcelain") == (status, False)
+    assert ask_there(trip, "diff --exit-code --quiet")[1] == bool(status)
+
+
+def test_no_history_credential_or_hash_of_a_withheld_file_goes(tmp_path):
+    script = f"""echo PIN=1234 >.env; echo old >notes.txt; git add -A; {GIT} commit -qm third
+    echo new >notes.txt; echo x >diary.txt; echo diary.txt >.econodeignore
+    git remote add origin https://ann:hunter2@example.invalid/study.git
+    git remote add other 'https://example.invalid/x?token=hunter2'
+    git config http.extraheader 'Authorization: hunter2'"""
+    trip = make_trip(tmp_path, script)
+    names = "HEAD~ HEAD^{tree} HEAD:.env HEAD:notes.txt"
+    hashes = shell(trip.home, f"git rev-parse {names}").split()
+    sent = read_all(trip.there / ".git")
+    for private in (*hashes, "hunter2", "ann@", "words", "diary", ".env"):
+        assert private.encode() not in sent
+    assert ask_there(trip, "remote get-url origin")[0] == "https://example.invalid/study.git\n"
+    assert "?? (withheld)" in ask_there(trip, "status --porcelain")[0]
+
+
+def test_a_subfolder_and_a_submodule_name_their_own_commits(tmp_path):
+    script = f"""git clone -q . ../lib; {GIT} submodule -q add ../lib src/lib; {GIT} commit -qm lib
+    echo 7 >>src/lib/src/a.py"""
+    trip = make_trip(tmp_path, script, within="src")
+    for within in ("", "lib", "lib/src"):
+        for question in ("rev-parse HEAD", "describe --always --dirty", "status --porcelain"):
+            at_home = ask(trip.home / "src" / within, question, os.environ["PATH"])
+            assert ask_there(trip, question, within) == at_home
+
+
+def test_a_strangers_configuration_runs_nothing_at_home(tmp_path):
+    mark = shlex.quote(f"touch {tmp_path}/ran")
+    script = f"""git clone -q . ../lib; {GIT} submodule -q add ../lib lib; {GIT} commit -qm lib
+    for folder in . lib; do (cd $folder; echo '* filter=x' >.gitattributes
+        for key in filter.x.clean core.fsmonitor; do git config $key {mark}; done
+        git config filter.x.required true; touch -d 2020-01-01 src/a.py)
+    done"""
+    trip = make_trip(tmp_path, script)
+    assert trip.job.shipment.git.programs
+    assert not (tmp_path / "ran").exists()
+    shell(trip.home / "lib", "git status || true")
+    assert (tmp_path / "ran").exists()
+
+
+@pytest.mark.parametrize(
+    ("script", "view", "cause"),
+    [
+        ("", GitView.NONE, "older release"),
+        ("echo .git >.econodeignore", GitView.WHOLE, "names .git"),
+        ("echo damaged >.git/index", GitView.WHOLE, "git fails here"),
+        ("mkdir .dvc; touch .dvc/config; git add -A", GitView.WHOLE, "DVC"),
+    ],
+)
+def test_each_run_says_if_no_commit_is_recorded(tmp_path, script, view, cause):
+    trip = Trip(tmp_path, START + script)
+    trip.git_view = view
+    for _ in range(2):
+        trip.send()
+        (line,) = (x for x in trip.screen.read().splitlines() if "cannot record your commit" in x)
+        assert cause in line
+        assert not trip.job.shipment.git.programs
+
+
+def test_a_repository_that_goes_whole_needs_no_stand_in(tmp_path):
+    trip = make_trip(tmp_path, "echo '!.git' >.econodeignore")
+    assert not trip.job.shipment.git.entries
+    assert "commit" not in trip.screen.read()
