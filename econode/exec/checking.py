@@ -3,6 +3,7 @@
 import os
 import re
 from collections.abc import Callable, Iterator, Sequence
+from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
@@ -28,6 +29,9 @@ from econode.project.target import Target
 from econode.schemas.commands import CommandBid
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count, render_duration
+
+if TYPE_CHECKING:
+    from econode.exec.imaging import ImagePacker
 
 TOO_OLD = "its release is too old for {}; its owner can upgrade"
 OUTSIDE_INCLUDES = "--include outside the project"
@@ -59,6 +63,7 @@ class SellerChecker:
         job: OpenJob,
         open_project: Callable[[bytes], Project],
         environment_packer: EnvironmentPacker,
+        images: "ImagePacker | None" = None,
     ) -> None:
         self._options = job.options
         self._link = job.link
@@ -67,6 +72,7 @@ class SellerChecker:
         self._probes = job.probes
         self._open_project = open_project
         self._environment_packer = environment_packer
+        self.images = images
         self.terms: dict[str, Done] = {}
         """Each seller's response to its latest probe."""
         self.targets: dict[str, Target] = {}
@@ -91,7 +97,10 @@ class SellerChecker:
         needed, machine = self._find_requirements(program)
         # The environment is chosen for the platform that a first probe reveals.
         self._probe(bid, Probe(b"", self._consent.working_folder, machine, b""))
-        if self._environment_packer.describe_tools(self.targets[bid.peer]):
+        if self.images is not None:
+            needed = ""
+            self._check_image(self.images, seller)
+        elif self._environment_packer.describe_tools(self.targets[bid.peer]):
             needed = ""  # an index of conda does not list its packages' programs
         description = self.capture_widest(bid).description
         probe = Probe(os.fsencode(needed), self._consent.working_folder, machine, description)
@@ -111,6 +120,14 @@ class SellerChecker:
             raise seller.make_problem(TOO_OLD.format("--with"))
         if not abilities.extends_path and self.needs_git_stand_in:
             raise seller.make_problem(TOO_OLD.format("a job that has begun with its commit"))
+
+    def _check_image(self, images: "ImagePacker", seller: Seller) -> None:
+        if not self.get_abilities(seller.peer).runs_images:
+            raise seller.make_problem(TOO_OLD.format("--image"))
+        try:
+            images.open(self.targets[seller.peer].machine)
+        except Problem as problem:
+            raise seller.make_problem(problem.detail, problem.remedy) from None
 
     def _bring_program(self, bid: CommandBid, probe: Probe) -> bool:
         """Offer the probed program if that is all the seller lacks. Returns whether it goes."""

@@ -52,6 +52,9 @@ class Environment:
     locations: dict[bytes, bytes] = field(default_factory=dict)
     mounts: tuple[tuple[bytes, bytes], ...] = ()
     variables: dict[str, str] = field(default_factory=dict)
+    image: bytes = b""
+    """The folder among the `entries` that holds an image's tree."""
+    entry_point: tuple[str, ...] = ()
 
 
 def read_target(machine: str, response: Done) -> Target:
@@ -80,6 +83,8 @@ class EnvironmentPacker:
     def capture(
         self, scope: Scope, target: Target, warn: Callable[[str], None] = lambda _: None
     ) -> Captured:
+        if self._options.image:  # the image is the whole environment
+            return Captured(b"", {})
         with self._announce_if_slow("listing your packages, once"):
             return capture(
                 os.fsdecode(scope.working_folder),

@@ -27,7 +27,7 @@ _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 class FailureHints(Notices):
     """The lines about a shipment whose command has failed."""
 
-    def explain_failure(self, output: bytes) -> Iterator[str]:
+    def explain_failure(self, output: bytes, has_image: bool = False) -> Iterator[str]:
         """Name the paths in a failed command's output that exist here, but did not go."""
         words = {word for pattern in _PATH_WORDS for word in pattern.findall(output)}
         paths = {self._to_path(_to_local(word)) for word in words if word.strip(b"./")}
@@ -40,7 +40,11 @@ class FailureHints(Notices):
             yield f"your installed packages did not go. To send them: {options}"
         if missing := _MISSING_PROGRAM.search(output):
             program = (missing[1] or missing[2]).decode()
-            if remedy := suggest_option(program):
+            if program in ("docker", "podman"):
+                yield "a partner runs no container engine; --image runs a command in an image"
+            elif has_image:
+                yield f"the image has no program {program}"
+            elif remedy := suggest_option(program):
                 yield f"the partner has no program {program}; {remedy}"
         if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
             yield f"git's history did not go. {SEND_HISTORY}"

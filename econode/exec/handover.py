@@ -35,6 +35,7 @@ class CommandOptions(TypedDict, total=False):
         time_limit: The seconds of run time after which the command gets TERM.
         env: The variables to send. Your other variables stay here.
         tools: Programs to bring from conda-forge, as by `--with`.
+        image: The container image to run in: one of Docker or Podman, an OCI layout or an archive.
         root: The folder to send, if it lies above `cwd`.
         include: Hidden or outside paths to send, too.
         outputs: Folders in which the command may write, replace and delete any data.
@@ -53,6 +54,7 @@ class CommandOptions(TypedDict, total=False):
     time_limit: Annotated[int, msgspec.Meta(ge=1, le=31_536_000)] | None
     env: Mapping[str, str]
     tools: Sequence[str]
+    image: str | None
     root: str | None
     include: Sequence[str]
     outputs: Sequence[str]
@@ -77,6 +79,8 @@ def make_start_request(
         raise ValueError("a detached command needs its whole input at once: give a file as `stdin`")
     if options.get("detach") and options.get("verify"):
         raise ValueError("`verify` compares the results while this program waits: omit `detach`")
+    if options.get("image") and options.get("tools"):
+        raise ValueError("an image brings its own programs: omit `tools`")
     if unknown := options.keys() - CommandOptions.__annotations__:
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")

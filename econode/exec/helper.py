@@ -98,6 +98,7 @@ def _read_options(argv: list[str], given: dict[str, Any]) -> Options:
         is_checked=given.get("verify", False),
         after=given.get("after"),
         tools=given.get("tools", ()),
+        image=given.get("image") or "",
     )
 
 

@@ -51,7 +51,12 @@ class Launch:
         """The jobs that a detached job must wait for."""
         self._projects: dict[bytes, Project] = {}
         environment_packer = EnvironmentPacker(self.options, self.display)
-        self.checker = SellerChecker(job, self.open_project, environment_packer)
+        images = None
+        if self.options.image:
+            from econode.exec.imaging import ImagePacker  # slow to import
+
+            images = ImagePacker(self.options, self.display)
+        self.checker = SellerChecker(job, self.open_project, environment_packer, images)
         self.packer = ProjectPacker(job, self.open_project, environment_packer, self.checker)
         self.orders = OrderMaker(job, self.checker, self.packer)
         self.packer.inform_auction()
@@ -59,6 +64,8 @@ class Launch:
     def close(self) -> None:
         for project in self._projects.values():
             project.close()
+        if self.checker.images is not None:
+            self.checker.images.close()
 
     def open_project(self, root: bytes) -> Project:
         if root not in self._projects:

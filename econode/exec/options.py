@@ -47,6 +47,9 @@ class Options:
     is_checked: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""
+    image: str = ""
+    uses_entry_point: bool = True
+    """False if `argv` is the image's own command, which begins with its entry point."""
     typed_argv: Sequence[str] = ()
     """The command with its launcher, if `argv` has lost one."""
 

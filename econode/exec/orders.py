@@ -7,6 +7,7 @@ from typing import Any
 from econode.exec import including, routes
 from econode.exec.checking import SellerChecker
 from econode.exec.display import shorten
+from econode.exec.environment import Environment
 from econode.exec.link import Seller
 from econode.exec.open_job import OpenJob
 from econode.exec.packing import ProjectPacker
@@ -42,8 +43,8 @@ class OrderMaker:
     ) -> Order:
         shipment = self._packer.shipment
         typed = self._options.variables
-        zone, zone_rule = including.read_time_zone(typed.get("TZ", os.environ.get("TZ")))
         environment = self._packer.environments[seller.peer]
+        zone, zone_rule = _choose_zone(environment, typed)
         defaults = including.list_cache_variables(shipment) | environment.variables
         pairs = {**defaults, **variables, **typed, "TZ": zone}
         words = tuple(map(os.fsencode, argv))
@@ -62,6 +63,8 @@ class OrderMaker:
             working_folder=working_folder,
             mounts=including.list_mounts(shipment) + environment.mounts,
             programs=os.fsencode(shipment.find_git_programs()),
+            image=environment.image,
+            entry_point=tuple(map(os.fsencode, environment.entry_point)),
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
             gpus=self._options.gpus if self._checker.terms[seller.peer].gpus else 0,
@@ -89,6 +92,18 @@ class OrderMaker:
         self._display.print_status(f"later: `econode job logs {job}`, `econode job fetch {job}`")
         self._display.summary.running = True
         self._display.announce_detached(self._link.job)
+
+
+def _choose_zone(environment: Environment, typed: Mapping[str, str]) -> tuple[str, str]:
+    """The value of TZ, and the rule that replaces it at a seller which lacks that zone."""
+    wanted = {**os.environ, **environment.variables, **typed}.get("TZ")
+    zone, rule = including.read_time_zone(wanted)
+    if not environment.image:
+        return zone, rule
+    has_zone = (
+        environment.image + b"/usr/share/zoneinfo/" + os.fsencode(zone) in environment.entries
+    )
+    return zone if has_zone else rule or zone, ""
 
 
 def _describe_cover(lasts_ms: int | None) -> str:

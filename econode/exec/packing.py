@@ -95,6 +95,7 @@ class ProjectPacker:
         self._git_view = GitView.WHOLE if self._options.each is None else GitView.INPUTS
         if not all(self._checker.get_abilities(bid.peer).extends_path for bid in bids):
             self._git_view = GitView.NONE
+        self._settle_image(bids)
         packages = self._list_packages(bids)
         self._consent.proposed |= packages
         typed = self._consent.make_scope(())
@@ -127,6 +128,11 @@ class ProjectPacker:
                     " and drops what the command writes outside the project"
                 )
 
+    def _settle_image(self, bids: Sequence[CommandBid]) -> None:
+        if bids and (images := self._checker.images) is not None:
+            machine = self._checker.targets[bids[0].peer].machine
+            images.settle(self._consent, _name_recipients(bids), machine)
+
     def _list_packages(self, bids: Sequence[CommandBid]) -> set[Extra]:
         return {
             Extra(ExtraKind.PACKAGE, name.encode())
@@ -143,6 +149,8 @@ class ProjectPacker:
         recipients = _name_recipients([bid])
         if is_confirmed and (packages := self._list_packages([bid]) & self.shipment.scope.extras):
             self._agree_to_packages(recipients, packages)
+        if is_confirmed:
+            self._settle_image([bid])
         if is_confirmed and not self.may_join(bid.peer, is_confirmed=True):
             return False
         question = asking.Question(
@@ -150,6 +158,7 @@ class ProjectPacker:
         )
         try:
             with self._display.lock:
+                self._settle_image([bid])
                 question.settle(lambda _: self.shipment)
         except Problem as problem:
             if problem.type != "not-confirmed":
@@ -217,6 +226,8 @@ class ProjectPacker:
         refusal = "not agreed to; --yes agrees, and --forget clears a no"
         environment = self._environment_packer.pack(scope, target, agreed, refusal)
         dependencies.add_caches(environment, scope)
+        if self._checker.images is not None:
+            self._checker.images.add_to(environment, target.machine)
         return environment
 
     def _pack(self, scope: Scope) -> Shipment:

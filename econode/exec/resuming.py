@@ -33,7 +33,8 @@ class Item:
 def name_topic(options: Options, token: str) -> str:
     """The history's topic for one command line of one token."""
     argv = list(options.typed_argv or options.argv)
-    command = repr((argv, sorted(options.variables.items()), *options.tools)) + token
+    command = repr((argv, sorted(options.variables.items()), *options.tools))
+    command += options.image + token
     return f"job each {hashlib.sha256(command.encode()).hexdigest()}"
 
 

@@ -432,7 +432,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         from econode.exec.failure_hints import FailureHints  # slow to import
 
         hints = FailureHints(launch.packer.shipment, launch.consent, launch.options.argv)
-        for line in hints.explain_failure(bytes(tail)):
+        for line in hints.explain_failure(bytes(tail), bool(launch.options.image)):
             display.print_status(line)
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
     if has_failed(report):

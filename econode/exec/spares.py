@@ -57,6 +57,7 @@ def _find_obstacle(launch: Launch, winner: str, order: Order) -> str | None:
     if order.has_input:
         return "only this partner has its standard input"
     entries = [*shipment.entries.values(), *shipment.scan.list_included()]
+    entries += launch.packer.environments[winner].entries.values()
     if count_bytes(b"".join(entry.recipe for entry in entries)) > SNAPSHOT_BYTES_MAX:
         return f"your node keeps at most {format_bytes(SNAPSHOT_BYTES_MAX)} of a waiting job"
     return None

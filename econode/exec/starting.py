@@ -18,14 +18,25 @@ if TYPE_CHECKING:
 
 def complete_options(options: Options, consent: Consent, display: Display) -> Options:
     """Apply a launcher such as `uv run`, and the project's settings. Raises Problem."""
-    return _apply_settings(_resolve_launcher(options, display), consent)
+    if not options.image:
+        options = _resolve_launcher(options, display)
+    elif not options.argv:
+        from econode.exec.imaging import ImagePacker
+
+        with closing(ImagePacker(options, display)) as images:
+            options = images.add_own_command()
+    return _apply_settings(options, consent)
 
 
 def _resolve_launcher(options: Options, display: Display) -> Options:
-    if "run" not in options.argv[1:2]:  # spares most commands the import
+    if "run" not in options.argv[1:3]:  # spares most commands the imports
         return options
     from econode.environments.launchers import resolve
+    from econode.exec.docker_line import refuse_docker_run
 
+    refuse_docker_run(options.argv)
+    if options.argv[1] != "run":
+        return options
     if (resolved := resolve(options.argv, display.print_status)) is None:
         return options
     os.environ.update(resolved.variables)  # for the capture, and for the runs of --each here

@@ -20,7 +20,7 @@ from econode.problem import Problem
 
 SELLERS_TOPIC = "sellers"
 _FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
-_UNKNOWN_TO_0_5 = (ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
+_UNKNOWN_TO_0_5 = (ExtraKind.MATCH, ExtraKind.DEPENDENCIES, ExtraKind.IMAGE)
 _YES = b"yes"
 _NO = b"no"
 

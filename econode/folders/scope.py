@@ -19,6 +19,7 @@ class ExtraKind(StrEnum):
     PACKAGE = "package"
     MATCH = "match"
     DEPENDENCIES = "dependencies"
+    IMAGE = "image"
 
 
 class Extra(NamedTuple):
@@ -28,6 +29,7 @@ class Extra(NamedTuple):
     That of an installed package is its name. That of a file's weak matches of secrets is the file's
     path, a zero byte and a digest of the matches, so that a new match needs a new consent.
     That of dependencies is their folder in the project, or the lock file that names them.
+    That of an image is its name, or its real path.
     """
 
     kind: ExtraKind

@@ -15,11 +15,12 @@ from pathlib import Path
 
 import trio
 
-from econode.formats.commands.container_paths import is_system_path
+from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.selling.calling import RunFailed
 from node.containers import launcher, program_watch
 from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.disk import compute_allocation_limit
+from node.containers.host_programs import SHELL, name_program
 from node.containers.layout import USER_ID, Layout
 from node.containers.script import USER
 from node.containers.spec import START_SCRIPT, Spec, get_container_uid_gid
@@ -80,6 +81,8 @@ class Bubblewrap:
         _chown_streams(streams)
         self._info_fd = _make_memory_file(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
+        if spec.image is not None:  # without these, bash would load the image's modules for users
+            options += ["--setenv", "SHELL", SHELL, "--setenv", "HOME", HOME]
         options += ["--info-fd", "6", "--seccomp", "7"]
         call_filter = build_filter(platform.machine(), compute_allocation_limit(spec))
         with ExitStack() as inherited:
@@ -99,7 +102,7 @@ class Bubblewrap:
             channels = tether.descriptors if tether else ()
             plan = {
                 "watch": channels and (*channels, *program_watch.build_filter()),
-                "command": [command, "--args", "8", "/bin/sh", START_SCRIPT],
+                "command": [command, "--args", "8", *name_program(spec, SHELL), START_SCRIPT],
                 "descriptors": descriptors,
                 "owner": get_container_uid_gid(),
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),

@@ -301,7 +301,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
         listener = await stack.enter_async_context(await proxy.listen_inside(processes))
         container.services.append(partial(proxy.serve, listener, spec.list_own_hosts))
     if bubblewrap.shell_control is not None:
-        container.shells = Shells(bubblewrap.shell_control, processes, cleanup)
+        container.shells = Shells(spec, bubblewrap.shell_control, processes, cleanup)
         container.services.append(container.shells.watch)
     if layout.unshielded:
         container.services.append(partial(granted_folders.watch, layout.unshielded))

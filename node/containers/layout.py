@@ -3,20 +3,21 @@
 import glob
 import os
 import shutil
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
 
 from econode.formats.commands.container_paths import (
     HIDDEN_FOLDERS,
     HOME,
+    REPLACED_ETC_FILES,
     SYSTEM_FOLDERS,
     find_mount_obstacle,
     is_system_path,
     is_within,
 )
 from econode.selling.calling import RunFailed
-from node.containers import gpus, granted_folders
+from node.containers import gpus, granted_folders, host_programs, image_mounts
 from node.containers.cores import render_cpu_files
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
@@ -68,13 +69,8 @@ class Layout:
         self.temporary = [spec.scratch / name for name in _TEMPORARY]
         self.devices = gpus.list_devices(spec.gpus)
         _check(spec)
-        hidden = [
-            name
-            for name in HIDDEN_FOLDERS
-            if os.path.isdir(name) and os.path.realpath(name) == name
-        ]
-        self._add_system(hidden)
-        self._add_etc()
+        hidden = self._add_host_system() if spec.image is None else self._add_image(spec.image)
+        self._add_kernel_files(hidden)
         texts = {START_SCRIPT: render_start_script(spec), **render_cpu_files(spec.cores, cpus)}
         for target, text in texts.items():
             source = spec.scratch / os.path.basename(target)
@@ -97,13 +93,35 @@ class Layout:
     def _bind(self, option: str, mount: Mount) -> None:
         self.options += [option, self.stage(mount.source), mount.target]
 
-    def _add_system(self, hidden: list[str]) -> None:
-        for_gpus = gpus.SYSTEM_FILES if self.devices else ()
-        for path in (*SYSTEM_FOLDERS, *_PUBLIC_STATE, *_HARDWARE, *for_gpus):
+    def _show(self, paths: Iterable[str]) -> None:
+        for path in paths:
             if os.path.islink(path):
                 self.options += ["--symlink", os.readlink(path), path]
             elif os.path.exists(path):
                 self.options += ["--ro-bind", path, path]
+
+    def _add_host_system(self) -> list[str]:
+        """Returns the folders that must be hidden in it."""
+        self._show((*SYSTEM_FOLDERS, *_PUBLIC_STATE))
+        self._add_etc()
+        return [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
+
+    def _add_image(self, image: Path) -> list[str]:
+        """Returns the folders that must be hidden in it: none, since all of it is the buyer's."""
+        spec = self._spec
+        own_files = [Mount(spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
+        for file in own_files:
+            _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, ""))
+        points = {x.target: x.source.is_dir() for x in (*own_files, *spec.caches, *spec.mounts)}
+        points |= dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
+        self.options += image_mounts.list_options(image, self.stage(image), points)
+        drivers = host_programs.list_driver_files() if spec.gpus else []
+        for file in (*own_files, *host_programs.list_start_files(), *drivers):
+            self._bind("--ro-bind", file)
+        return []
+
+    def _add_kernel_files(self, hidden: list[str]) -> None:
+        self._show((*_HARDWARE, *(gpus.SYSTEM_FILES if self.devices else ())))
         self.options += ["--proc", "/proc", "--dev", "/dev"]
         for path in (*hidden, "/dev/shm"):
             self.options += ["--tmpfs", path]
@@ -143,8 +161,9 @@ class Layout:
         for mount in writable:
             chown_to_container(mount.source)
         mounts_by_target = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
+        read_only = (*_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden))
         for target, mount in sorted(mounts_by_target.items()):
-            if is_within(target, *_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden)):
+            if spec.image is None and is_within(target, *read_only):
                 detail = f"this seller cannot mount anything at {target!r}; move the folder"
                 raise RunFailed("crashed", detail)
             parents = map(str, PurePosixPath(target).parents)

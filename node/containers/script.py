@@ -5,11 +5,11 @@ The buyer's arguments and variables are only in this script, so they cannot affe
 
 import re
 import shlex
-from functools import cache
 
 from econode.formats.commands.container_paths import HOME
 from econode.selling.calling import RunFailed
-from node.containers.spec import SYSTEM_PATH, Spec, has_program
+from node.containers.host_programs import ENV, GPU_FOLDER, NICE, SHELL, find_setsid, name_program
+from node.containers.spec import SYSTEM_PATH, Spec
 from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 
 USER = "econode"
@@ -25,12 +25,6 @@ _SPARE_PROCESSES = 16
 """The kernel permits so many processes beyond the limit, so that the node sees it exceeded."""
 
 
-@cache
-def find_setsid() -> str:
-    """The path of the program that terminals and further shells need; empty if there is none."""
-    return next(filter(has_program, ("/usr/bin/setsid", "/bin/setsid")), "")
-
-
 def _list_variables(spec: Spec) -> dict[str, str]:
     variables = {"PATH": SYSTEM_PATH, "HOME": HOME, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
     variables |= {"USER": USER, "LOGNAME": USER}
@@ -41,6 +35,9 @@ def _list_variables(spec: Spec) -> dict[str, str]:
     if spec.gpus:  # CUDA numbers only the devices that it can open
         variables[VISIBLE_DEVICES_VARIABLE] = ",".join(map(str, range(len(spec.gpus))))
     variables |= spec.variables
+    if spec.gpus and spec.image is not None:
+        for name in ("PATH", "LD_LIBRARY_PATH"):
+            variables[name] = f"{variables.get(name, '')}:{GPU_FOLDER}".removeprefix(":")
     if spec.programs:
         variables["PATH"] = f"{spec.programs}:{variables['PATH']}"
     return variables
@@ -70,13 +67,15 @@ def render_start_script(spec: Spec) -> str:
             lines.append(f"export {name}={shlex.quote(value)}")
         else:  # only these go through `env`, whose arguments all of the host's users can read
             unexportable.append(f"{name}={value}")
-    prefix = ["/usr/bin/env", "--", *unexportable] if unexportable else []
+    prefix = [*name_program(spec, ENV), "--", *unexportable] if unexportable else []
     if unexportable and "=" in spec.argv[0]:  # `env` would take the program for a variable
-        prefix += ["/usr/bin/nice", "-n", "0"]
+        prefix += [*name_program(spec, NICE), "-n", "0"]
+    setsid = name_program(spec, find_setsid())
     if spec.takes_shells:  # see `shells`
-        lines += [f"{find_setsid()} -f /bin/sh -s <&9 >&9 2>/dev/null 9<&-", "exec 9<&-"]
+        idle_shell = shlex.join([*setsid, "-f", *name_program(spec, SHELL), "-s"])
+        lines += [f"{idle_shell} <&9 >&9 2>/dev/null 9<&-", "exec 9<&-"]
     if spec.has_terminal:
-        prefix = [find_setsid(), "-c", "--", *prefix]
+        prefix = [*setsid, "-c", "--", *prefix]
     lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
     script = "\n".join(lines)
     # Refuse NUL, and the surrogates that `surrogateescape` cannot encode.

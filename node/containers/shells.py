@@ -18,9 +18,9 @@ from dataclasses import dataclass
 
 import trio
 
+from node.containers.host_programs import SHELL, find_setsid, name_program
 from node.containers.processes import Processes
-from node.containers.script import find_setsid
-from node.containers.spec import get_container_uid_gid
+from node.containers.spec import Spec, get_container_uid_gid
 
 SHELLS_MAX = 16
 _LINE_BYTES_MAX = 32 << 10
@@ -44,7 +44,10 @@ class Shell:
 class Shells:
     """Create this before the buyer's command starts. Raises OSError."""
 
-    def __init__(self, control: socket.socket, processes: Processes, cleanup: ExitStack) -> None:
+    def __init__(
+        self, spec: Spec, control: socket.socket, processes: Processes, cleanup: ExitStack
+    ) -> None:
+        self._spec = spec
         control.setblocking(False)
         self._control = control
         self._terminals = processes.open_of_init("root/dev/pts")
@@ -67,7 +70,8 @@ class Shells:
                 os.fchown(inner_end, *owner)
             configure_terminal(inner_end, size)
             number = int.from_bytes(fcntl.ioctl(terminal, _GET_NUMBER, bytes(4)), sys.byteorder)
-            self._control.sendall(_render_line(argv or _USUAL_SHELL, number, size is not None))
+            line = _render_line(self._spec, argv or _USUAL_SHELL, number, size is not None)
+            self._control.sendall(line)
             undo.pop_all()
         self._running[number] = Shell(terminal, inner_end)
         return self._running[number]
@@ -109,13 +113,15 @@ def configure_terminal(descriptor: int, size: tuple[int, int] | None) -> None:
     termios.tcsetwinsize(descriptor, size or (24, 80))
 
 
-def _render_line(argv: Sequence[str], number: int, has_screen: bool) -> bytes:
+def _render_line(spec: Spec, argv: Sequence[str], number: int, has_screen: bool) -> bytes:
     """`setsid -f` forks, since a shell's `&` would make the command ignore Ctrl-C."""
-    setsid = find_setsid()
+    setsid = name_program(spec, find_setsid())
     term = "xterm-256color" if has_screen else "dumb"
     # The subshell is no session's leader, so opening the terminal does not claim it.
-    script = f'(exec {setsid} -c -- "$@" <>/dev/pts/{number} >&0 2>&0); echo {number} $?'
-    command = shlex.join([setsid, "-f", "/bin/sh", "-c", script, "sh", *argv])
+    script = (
+        f'(exec {shlex.join(setsid)} -c -- "$@" <>/dev/pts/{number} >&0 2>&0); echo {number} $?'
+    )
+    command = shlex.join([*setsid, "-f", *name_program(spec, SHELL), "-c", script, "sh", *argv])
     line = f"TERM={term} PROMPT_TOOLKIT_NO_CPR=1 {command} </dev/null || echo {number} 126\n"
     if "\0" in line or len(os.fsencode(line)) > _LINE_BYTES_MAX:
         raise OSError(0, f"expected a command of at most {_LINE_BYTES_MAX} bytes, without NUL")

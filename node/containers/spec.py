@@ -57,6 +57,8 @@ class Spec:
     umask: int | None = None
     scratch: Path
     """A folder for /tmp and HOME, which is created at the start and removed at the end."""
+    image: Path | None = None
+    """A hostile tree that takes the place of the host's system. Nothing may change it meanwhile."""
     mounts: Sequence[Mount] = ()
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""

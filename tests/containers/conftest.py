@@ -2,9 +2,22 @@
 
 import pytest
 
+from tests.containers import running
+from tests.containers.images import make_system
 from tests.containers.running import require_containers
 
 
 @pytest.fixture(scope="package", autouse=True)
 def _require_bubblewrap():
     require_containers()
+
+
+@pytest.fixture(scope="package")
+def image(tmp_path_factory):
+    return make_system(tmp_path_factory.mktemp("image"))
+
+
+@pytest.fixture(params=["on the host", "in an image"])
+def either_system(request, monkeypatch):
+    if request.param == "in an image":
+        monkeypatch.setattr(running, "IMAGE", request.getfixturevalue("image"))

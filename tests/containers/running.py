@@ -21,6 +21,8 @@ ROOT = Path(__file__).parents[2]
 PATH = "/home/ann/study"
 PREFIX = Path(sys.base_prefix).resolve()
 PYTHON = str(PREFIX / "bin" / f"python3.{sys.version_info.minor}")
+IMAGE = None
+"""The tree that containers get in place of the host's system."""
 
 
 def shell(source):
@@ -37,6 +39,7 @@ def make_spec(top, argv, mounts=(), **changes):
     usual = {"variables": {}, "path": PATH, "cores": 1, "limits": Limits(), "priority": NORMAL}
     usual |= {"memory_bytes": 512 * MIB, "disk_bytes": 64 * MIB}
     usual |= {"folder": top / "folder", "scratch": top / "scratch"}
+    usual |= {"image": IMAGE}
     return Spec(argv=argv, mounts=[Mount(PREFIX, str(PREFIX)), *mounts], **usual | changes)
 
 

@@ -7,12 +7,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.containers import bubblewrap, cards, fitness, gpus
+from node.containers import bubblewrap, cards, fitness, gpus, host_programs
 from node.containers.cards import CardState
 from node.containers.spec import Mount
 from node.maintenance import doctor
 from node.native.promise import TARGET
-from tests.containers.running import run, shell
+from tests.containers.images import make_system
+from tests.containers.running import python, run, shell
 
 DRIVER = """
 #include <fcntl.h>
@@ -94,6 +95,20 @@ async def test_only_granted_gpus_are_visible(tmp_path, driver):
     command = shell("cd /dev; echo nvidia* $CUDA_VISIBLE_DEVICES")
     assert await run(tmp_path, command) == "nvidia*"
     assert await run(tmp_path, command, gpus=[f"{UUID}1"]) == "nvidia1 nvidiactl 0"
+
+
+async def test_an_image_gets_its_gpu_with_the_hosts_driver(tmp_path, monkeypatch, driver):
+    listing = f"\tlibcuda.so.1 (libc6,x86-64) => {driver.source}\n"
+    read_output = host_programs._read_output
+    monkeypatch.setattr(
+        host_programs, "_read_output", lambda *x: listing if "-p" in x else read_output(*x)
+    )
+    monkeypatch.setattr(host_programs, "is_system_path", bool)
+    source = "print(ctypes.CDLL('libcuda.so.1').cuInit(), *sorted(os.listdir('/dev')))"
+    image = make_system(tmp_path / "image")
+    found = await run(tmp_path, python(source), gpus=[f"{UUID}1"], image=image)
+    assert [x for x in found.split() if "nvidia" in x or x == "0"] == ["0", "nvidia1", "nvidiactl"]
+    assert "libcuda.so.1: cannot open" in await run(tmp_path, python(source), 1, image=image)
 
 
 async def test_each_card_is_known_by_cudas_order_and_its_own_trial(tmp_path, monkeypatch, driver):

@@ -17,6 +17,8 @@ from node.features.pooling.runs.stream_ends import StreamEnd
 from tests.containers import test_walls as walls
 from tests.containers.running import make_spec, python, shell, start
 
+pytestmark = pytest.mark.usefixtures("either_system")
+
 
 async def read_all(end):
     text = b""

@@ -41,6 +41,7 @@ from econode.formats.file_list import (
     encode_with_files,
 )
 from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode_listing
+from econode.images.unpacking import BadImage
 from econode.machine import environments
 from econode.pool.remote.packs import decode_responses
 from identity import keys, schema, sealing
@@ -99,6 +100,7 @@ from tests.fuzz import (
     cores,
     documents,
     economy,
+    images,
     links,
     machines,
     programs,
@@ -413,6 +415,8 @@ TARGETS: dict[str, Target] = {
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
     "uploaded_archive": Target(programs.read_archive, (Problem,), programs.make_archives),
+    "image_layer": Target(images.flatten_layer, (BadImage,), images.make_layers),
+    "image_archive": Target(images.choose_from_archive, (BadImage,), images.make_archives),
     "checked_result": Target(programs.compare_result, (), programs.make_results),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
     "copy_token": Target(answer_copy_token, (), make_copy_tokens),

@@ -4,6 +4,8 @@ SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32"
 HIDDEN_FOLDERS = ("/usr/src", "/usr/local/src", "/usr/local/etc", "/usr/local/var")
 """The parts of SYSTEM_FOLDERS that hold the owner's own files. A container sees them empty."""
 HOME = "/run/container/home"
+REPLACED_ETC_FILES = ("passwd", "group", "hosts", "hostname", "nsswitch.conf", "ld.so.preload")
+"""A seller covers these files of an image with its own."""
 _RESERVED = (*SYSTEM_FOLDERS, "/etc", "/proc", "/sys", "/dev", "/run/container")
 _LONGEST_PATH = 2_048
 _LONGEST_NAME = 255

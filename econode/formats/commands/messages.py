@@ -137,6 +137,10 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """Whether runs get an empty `~/.cache`, and report their `Conditions`. Revision 4."""
     programs: bytes = b""
     """A folder of the container that comes first on the PATH. From revision 5 on."""
+    image: bytes = b""
+    """A folder of the `included` manifest, which takes the place of the seller's system."""
+    entry_point: tuple[bytes, ...] = ()
+    """The words that precede `argv`, also that of a member. Both from revision 5 on."""
 
     @property
     def is_whole_job(self) -> bool:

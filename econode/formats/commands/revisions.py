@@ -52,6 +52,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The seller obeys an order that `is_checked`. Since 0.6.0."""
     extends_path: bool
     """The seller puts an order's `programs` on the PATH. Since 0.6.0."""
+    runs_images: bool
+    """The seller obeys an order's `image` and `entry_point`. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -71,6 +73,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             runs_chains=revision >= _REVISION_OF_CHAINS,
             states_conditions=revision >= _REVISION_OF_CHAINS,
             extends_path=revision >= _REVISION_OF_IMAGES,
+            runs_images=revision >= _REVISION_OF_IMAGES,
         )
 
 

@@ -30,6 +30,7 @@ from econode.machine.package_index import find_uv
 from node.containers.bubblewrap_path import NOT_INSTALLED
 from node.home.folder import Home
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.containers.images import make_system, pack_tree, write_layout
 from tests.features.exec.oracle import Oracle
 from tests.features.exec.samples import SAMPLES
 from tests.features.exec.trips import read_tree, shell
@@ -771,6 +772,27 @@ def test_avoidance_awards_and_scores_outlast_a_restart(lab, user):
         assert "avoids it" in user.sh("true", code=125)[1]
     finally:
         user.type("peers", "--unavoid", seller)
+
+
+def test_a_command_runs_in_an_image_and_names_its_commit(user, tmp_path):
+    system = pack_tree(make_system(tmp_path / "tree"))
+    settings = {"Env": ["PATH=/bin", "WORD=hello"], "Entrypoint": ["sh", "-c"], "Cmd": ["echo own"]}
+    image = "--image", write_layout(tmp_path / "image", system, **settings)
+    shell(user.folder, "git init -q; git -c user.name=a -c user.email=a commit --allow-empty -qm a")
+    head = shell(user.folder, "git rev-parse HEAD")
+    assert user.sh("git rev-parse HEAD")[0] == head
+    assert "the image was not sent" in user.type("exec", *image, "true", code=125)[1]
+    script = "git rev-parse HEAD; echo $WORD {} $(ls /usr) >>out.txt; git log; awk"
+    out, text = user.type("exec", "-y", *image, "--", script, code=127)
+    assert (out, "too little for git log" in text) == (head, True)
+    assert "the image has no program awk" in text
+    assert user.type("exec", *image)[0] == "own\n"
+    assert user.type("exec", *image, "--each", "*.txt", "--", "cat out.txt; : {}")[0].startswith(
+        "hello"
+    )
+    foreign = write_layout(tmp_path / "foreign", system, architecture="s390x")
+    assert "built for linux on s390x" in user.type("exec", "--image", foreign, "x", code=125)[1]
+    assert "--image tex -- ls" in user.type("exec", "docker", "run", "tex", "ls", code=125)[1]
 
 
 def test_both_owners_learn_that_containers_do_not_work(lab, user, tmp_path):

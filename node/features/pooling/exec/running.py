@@ -1,6 +1,7 @@
 """Executes a command whose turn has come: builds its environment, and runs it in a container."""
 
 import errno
+import hashlib
 import os
 import secrets
 from contextlib import ExitStack, suppress
@@ -21,7 +22,7 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers.container import Container, open_container
-from node.containers.script import find_setsid
+from node.containers.host_programs import find_setsid
 from node.containers.spec import Grants, Mount, Spec
 from node.environments.building import Builder, PreparedEnvironment
 from node.environments.processor import digest_features
@@ -189,7 +190,7 @@ class CommandRunner:
                 await attempt.turn.wait_until_thawed()
                 spec = self._make_spec(sale, attempt, order, environment.add_tools(tools), shared)
                 disk_bytes = free_bytes // 2  # results are stored once more
-                spec = replace(spec, caches=writable, disk_bytes=disk_bytes)
+                spec = replace(spec, image=workspace.image, caches=writable, disk_bytes=disk_bytes)
                 self._stop_if_revoked(attempt)
                 await self._record_start(run, spec)
                 return await self._run_container(attempt, order, spec)
@@ -210,7 +211,7 @@ class CommandRunner:
         idle_cores = min(max(0, free_cores), sale.record.width - cores)
         assert attempt.run.checkout is not None
         return Spec(
-            argv=[os.fsdecode(word) for word in order.argv],
+            argv=[os.fsdecode(word) for word in (*order.entry_point, *order.argv)],
             variables=prepared.variables | list_variables(order, grants.has_network),
             programs=os.fsdecode(order.programs),
             folder=attempt.run.checkout.folder,
@@ -286,18 +287,24 @@ class CommandRunner:
             raise failure
         if exit_code and container.has_seen_memory_kill():
             run.warn("the seller ran out of memory, and its kernel may have killed a child process")
-        return Outcome(exit_code, conditions=await _describe_conditions(run, spec, container))
+        return Outcome(
+            exit_code, conditions=await _describe_conditions(run, order, spec, container)
+        )
 
 
 async def _describe_conditions(
-    run: HostedRun, spec: Spec, container: Container
+    run: HostedRun, order: Order, spec: Spec, container: Container
 ) -> Conditions | None:
     if container.programs is None:
         return None
+    if spec.image is None:
+        programs = await _to_thread(container.programs.compute_digest)
+    else:
+        programs = hashlib.sha256(order.included).digest()
     return Conditions(
         cores=spec.cores,
         processor=digest_features(),
-        programs=await _to_thread(container.programs.compute_digest),
+        programs=programs,
         has_grants=bool(spec.has_network or spec.gpus or spec.granted_folders),
         was_disturbed=run.record.starts > 1 or container.has_seen_memory_kill(),
     )

@@ -188,7 +188,10 @@ class CommandSales(StoredWare):
         width = max(1, head.cores)
         borrows = order.borrows and not order.is_array
         cores = 1 if borrows else min(order.cores or width, width)
-        words = (word[:NAME_CHARS_MAX].decode(errors="replace") for word in order.argv[:100])
+        words = (
+            word[:NAME_CHARS_MAX].decode(errors="replace")
+            for word in (*order.entry_point, *order.argv)[:100]
+        )
         terms = call.read_terms()
         may_bid = terms.rates.per_output or call.buyer in self._node.own_machines
         return SaleRecord(

@@ -3,6 +3,7 @@
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from pathlib import Path
 
 import trio
 
@@ -32,6 +33,8 @@ class Workspace:
         self._space = space
         self._command = command
         self._order = order
+        self.image: Path | None = None
+        """The tree of the order's image, once the files are written."""
 
     async def write_files(self) -> list[Mount]:
         """Fill the command's checkout. Returns the read-only mounts of the files that it shares."""
@@ -43,7 +46,7 @@ class Workspace:
             if order.working_folder:
                 _require(entries, order.working_folder, Kind.FOLDER)
             mounts = await self._share_large_files(entries) if order.is_one_of_many else []
-            if order.included:
+            if order.included or order.image:
                 mounts += await self._write_included()
             if self._command.checkout is not None:  # a retry goes on with the files that it wrote
                 return mounts
@@ -87,6 +90,9 @@ class Workspace:
             await _to_thread(copy.prepare_or_remove, entries)
             copy.size = missing_bytes  # empty files take room, too
             space.included[recipe] = copy
+        if self._order.image:
+            _require(entries, self._order.image, Kind.FOLDER)
+            self.image = space.included[recipe].folder / os.fsdecode(self._order.image)
         mounts = []
         for path, target in self._order.mounts:
             _require(entries, path, Kind.FILE, Kind.FOLDER)  # a link would mount this host's files

@@ -111,6 +111,13 @@ _With = Annotated[
         "--with", metavar="PACKAGE", help="Bring a program from conda-forge: make, r-base."
     ),
 ]
+_Image = Annotated[
+    str | None,
+    typer.Option(
+        metavar="NAME|PATH",
+        help="Run in this image: one of Docker or Podman, an OCI layout or an archive.",
+    ),
+]
 _Each = Annotated[
     str | None,
     typer.Option(
@@ -138,6 +145,7 @@ def _exec(
     ports: _Ports = None,
     env: _Env = None,
     tools: _With = None,
+    image: _Image = None,
     budget: _Budget = None,
     root: _Root = None,
     include: _Include = None,
@@ -201,8 +209,10 @@ def _exec(
 
     if forget and (command or each is not None or dry_run):
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
-    if not ((command and command[0]) or forget):
+    if not (command[0] if command else forget or (image and each is None)):
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
+    if image and (tools or forget):
+        raise typer.BadParameter("--image has its own programs: leave out --with and --forget")
     if each is None and all_inputs:
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and columns:
@@ -250,6 +260,7 @@ def _exec(
         resumes=resume,
         is_confirmed=yes,
         tools=tools or [],
+        image=image or "",
     )
     if dry_run:
         from node.features.pooling.exec.commands.dry_run import print_dry_run

@@ -32,6 +32,8 @@ def print_dry_run(options: Options, consent: Consent) -> int:
         f"asks   {show(path)}: it needs your yes, or --{kind}"
         for kind, path in sorted(consent.proposed - scope.extras)
     ]
+    if options.image:
+        lines.append(f"asks   the image {options.image}: it needs your yes, or --yes")
     files = sum(entry.kind is Kind.FILE for entry in entries.values())
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_files(files, size)} would go"])))
     return 0

@@ -65,8 +65,8 @@ class LocalRuns(Place):
         self._idle_copies = queue.SimpleQueue[PrivateCopy]()
 
     def count_slots(self) -> int:
-        # This machine may have other versions of the programs that --with brings.
-        may_run_here = self._options.on is None and not self._options.tools
+        # This machine may have other versions of the programs that --with or --image brings.
+        may_run_here = self._options.on is None and not (self._options.tools or self._options.image)
         if not (may_run_here and shutil.which(self._sweep.program)):
             return 0
         slots = max(1, count_cores() // self._sweep.cores)

@@ -85,8 +85,8 @@ class OwnWitness:
 
     def _find_lack(self) -> str:
         options = self._launch.options
-        if options.tools or options.gpus:
-            return "it brings no programs for --with, and no GPU"
+        if options.tools or options.image or options.gpus:
+            return "it brings no programs for --with, no image and no GPU"
         program = self._task.argv[0]
         is_found = has_program(program) or any(
             Path(x, "bin", program).exists() for x in self._prefixes

@@ -1,0 +1,148 @@
+"""Finds the image that a user has named: an OCI layout, an archive, or one of Docker or Podman."""
+
+import io
+import os
+import posixpath
+import re
+import shutil
+import subprocess
+import tempfile
+from abc import ABC, abstractmethod
+from pathlib import Path
+from typing import cast
+
+from econode.folders.chunking import make_stamp
+from econode.images.indexes import Locate
+from econode.images.unpacking import Archive, BadImage, Budget, explain_damage
+
+_ENGINES = ("docker", "podman")
+_ENGINE_SECONDS = 60
+_LOOKS_LIKE_PATH = re.compile(r"^[./~]|\.(tar|tgz|gz|zst)(:|$)")
+
+
+class Source(ABC):
+    """`name` is common to all versions of an image, and `version` changes with its content."""
+
+    name: str
+    version: str
+    tag: str = ""
+    stored_bytes: int | None = None
+    """The size of an archive, which bounds what all its layers may unpack to."""
+
+    @abstractmethod
+    def open(self, scratch: Path) -> Locate:
+        """Make the image's parts readable. Raises BadImage or OSError."""
+
+
+class _Layout(Source):
+    def __init__(self, path: str, tag: str) -> None:
+        self._folder = Path(path)
+        self.name = f"{path}:{tag}".removesuffix(":")
+        self.version = repr(make_stamp((self._folder / "index.json").stat()))
+        self.tag = tag
+
+    def open(self, scratch: Path) -> Locate:
+        def locate(name: str) -> Path | None:
+            return path if (path := self._folder / name).is_file() else None
+
+        return locate
+
+
+class _ArchiveFile(Source):
+    def __init__(self, path: str, tag: str) -> None:
+        self._path = path
+        self.name = f"{path}:{tag}".removesuffix(":")
+        status = os.stat(path)
+        self.version = repr(make_stamp(status))
+        self.tag = tag
+        self.stored_bytes = status.st_size
+
+    def open(self, scratch: Path) -> Locate:
+        with open(self._path, "rb") as file:
+            return extract_parts(file, scratch, Budget(self.stored_bytes))
+
+
+class _EngineImage(Source):
+    def __init__(self, engine: str, name: str, image_id: str) -> None:
+        self._engine = engine
+        self.name = name
+        self.version = image_id
+
+    def open(self, scratch: Path) -> Locate:
+        command = [self._engine, "save", self.version]
+        with (
+            tempfile.TemporaryFile() as errors,
+            subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=errors
+            ) as process,
+        ):
+            try:
+                return extract_parts(cast(io.BufferedReader, process.stdout), scratch, Budget(None))
+            except BadImage:
+                process.kill()
+                if process.wait() <= 0:
+                    raise
+                errors.seek(0)
+                detail = f"`{self._engine} save` has failed: {_read_last_line(errors.read())}"
+                raise BadImage(detail, "") from None
+
+
+def extract_parts(file: io.BufferedReader, scratch: Path, budget: Budget) -> Locate:
+    """Write an archive's files into `scratch`, under numbers. Raises BadImage or OSError."""
+    paths: dict[str, Path] = {}
+    links: dict[str, str] = {}
+    with explain_damage():
+        for number, (member, content) in enumerate(Archive(file, budget).list_members()):
+            name = posixpath.normpath(member.name)
+            if content is not None:
+                paths[name] = scratch / str(number)
+                with paths[name].open("wb") as copy:
+                    shutil.copyfileobj(content, copy)
+            elif member.issym():  # Docker links a layer that occurs twice
+                target = posixpath.join(posixpath.dirname(name), member.linkname)
+                links[name] = posixpath.normpath(target)
+    return lambda name: paths.get(links.get(name, name))
+
+
+def find_source(typed: str) -> Source:
+    """Raises BadImage or OSError."""
+    text = os.path.expanduser(typed)
+    is_path = bool(_LOOKS_LIKE_PATH.search(typed))
+    for path, _, tag in ((text, "", ""), text.partition(":"), text.rpartition(":")):
+        if path and os.path.isfile(f"{path}/index.json") and os.path.isdir(f"{path}/blobs"):
+            return _Layout(os.path.realpath(path), tag)
+        if is_path and os.path.isfile(path):
+            return _ArchiveFile(os.path.realpath(path), tag)
+    if is_path:
+        raise BadImage("it is neither an archive nor a folder with index.json", "check the path")
+    return _ask_engines(typed)
+
+
+def _ask_engines(name: str) -> Source:
+    engines = list(filter(shutil.which, _ENGINES))
+    if not engines:
+        remedy = "name an OCI layout, or an archive from `docker save`"
+        raise BadImage("this machine has neither Docker nor Podman", remedy)
+    reasons = []
+    for engine in engines:
+        try:
+            done = subprocess.run(
+                [engine, "image", "inspect", "--format", "{{.Id}}", "--", name],
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                timeout=_ENGINE_SECONDS,
+            )
+        except subprocess.TimeoutExpired:
+            reasons.append(f"{engine} does not answer")
+            continue
+        if found := re.fullmatch(rb"(?:sha256:)?([0-9a-f]{64})\s*", done.stdout):
+            return _EngineImage(engine, name, found[1].decode())
+        reasons.append(f"{engine} says: {_read_last_line(done.stderr)}")
+    remedy = (
+        f"Econode pulls nothing, so first get it by `{engines[0]} pull` or `{engines[0]} build`"
+    )
+    raise BadImage("; ".join(reasons), remedy)
+
+
+def _read_last_line(output: bytes) -> str:
+    return output.decode(errors="replace").strip().rpartition("\n")[2][:300]

@@ -1,0 +1,228 @@
+"""The buyer flattens an image by the specification, and refuses hostile ones before they go."""
+
+import gzip
+import os
+import shutil
+import subprocess
+import tarfile
+from contextlib import closing
+
+import pytest
+import zstandard
+
+from econode.exec.docker_line import refuse_docker_run
+from econode.exec.environment import Environment
+from econode.exec.imaging import ImagePacker
+from econode.exec.options import Options
+from econode.folders.consent import Consent
+from econode.formats.commands.manifest import Kind
+from econode.images import unpacking
+from econode.problem import Problem
+from tests.containers.images import link, list_parts, make_layer, write_layout, write_parts
+from tests.features.exec.trips import Screen
+
+FOLDER = {"type": tarfile.DIRTYPE}
+BASE = make_layer(
+    ("usr/bin/a", b"1"), ("bin", link("usr/bin")), ("d/old", b"2"), ("d/e/old", b"3"), ("f", b"4")
+)
+BEFORE = {"usr/bin/a": b"1", "bin": "usr/bin", "d/old": b"2", "d/e/old": b"3", "f": b"4"}
+
+
+def hard(target):
+    return {"type": tarfile.LNKTYPE, "linkname": target}
+
+
+def open_packer(image, screen, **changes):
+    screen.print_status_once = screen.print_status
+    usual = {"argv": ["sh"], "on": None, "cores": None, "memory_bytes": 0, "variables": {}}
+    usual |= {"budget": None, "paths": [], "is_detached": False, "is_confirmed": False}
+    return closing(ImagePacker(Options(image=str(image), **usual | changes), screen))
+
+
+def pack(image, screen=None, machine=""):
+    with open_packer(image, screen or Screen()) as packer:
+        packer.add_to(environment := Environment(b"", b""), machine)
+    return environment
+
+
+def read_files(environment):
+    def read(path, entry):
+        if entry.kind is Kind.LINK:
+            return entry.content.decode()
+        with open(environment.locations.get(path, os.devnull), "rb") as file:
+            return file.read()
+
+    entries = environment.entries.items()
+    return {x[7:].decode(): read(x, y) for x, y in entries if y.kind is not Kind.FOLDER}
+
+
+@pytest.mark.parametrize(
+    ("members", "added", "removed"),
+    [
+        ([(".wh.f", b""), (".wh.d", b""), (".wh.absent", b"")], {}, "f d/old d/e/old"),
+        ([("d/e/new", b"5"), ("d/.wh..wh..opq", b"")], {"d/e/new": b"5"}, "d/old d/e/old"),
+        ([("f", b"5"), (".wh.f", b"")], {"f": b"5"}, ""),
+        ([("d", b"5"), ("f", FOLDER)], {"d": b"5"}, "f d/old d/e/old"),
+        ([("./bin/b", b"5"), ("/bin/.wh.a", b"")], {"usr/bin/b": b"5"}, "usr/bin/a"),
+        ([("bin", FOLDER), ("bin/b", b"5")], {"bin/b": b"5"}, "bin"),
+        ([("g", hard("f")), ("d/g", hard("bin/a"))], {"g": "f", "d/g": b"1"}, ""),
+        ([("g", hard("f")), ("f", b"5")], {"g": b"4", "f": b"5"}, ""),
+        ([("up", link("../../..")), ("up/g", b"5")], {"up": "../../..", "g": b"5"}, ""),
+        ([("f", {"type": tarfile.CHRTYPE}), ("p", {"type": tarfile.FIFOTYPE})], {}, "f"),
+        ([(".wh..", b""), (".wh...", b"")], {}, ""),
+    ],
+)
+def test_a_layer_changes_those_below_it(tmp_path, members, added, removed):
+    environment = pack(write_layout(tmp_path / "image", BASE, make_layer(*members)))
+    kept = {path: value for path, value in BEFORE.items() if path not in removed.split()}
+    assert read_files(environment) == kept | added
+    stored = {x.read_bytes() for x in tmp_path.glob("cache/images/*/[0-9]*")}
+    assert stored == {x for x in (kept | added).values() if isinstance(x, bytes)}
+
+
+def test_a_link_leads_no_write_out_and_no_file_stays_setuid(tmp_path):
+    layer = make_layer(("out", link(str(tmp_path))), ("out/x", b"1"), ("su", {"mode": 0o6755}))
+    environment = pack(write_layout(tmp_path / "image", layer))
+    assert not (tmp_path / "x").exists()
+    assert read_files(environment)[f"{tmp_path}/x"[1:]] == b"1"
+    assert environment.entries[b".image/su"].mode == 0o755
+
+
+@pytest.mark.parametrize(
+    ("layer", "cause"),
+    [
+        (lambda: make_layer(("../x", b"1")), "leads out"),
+        (lambda: make_layer(("x", hard("/etc/passwd"))), "leads to no file"),
+        (lambda: make_layer(("x", link("x")), ("x/y", b"")), "have no end"),
+        (lambda: make_layer(("x" * 40_000, b"")), "header is too long"),
+        (lambda: make_layer(("x", bytes(3 << 20))), "100 times"),
+        (lambda: make_layer(("x", b"1")) + bytes(3 << 20), "100 times"),
+        (lambda: make_layer(("x", bytes(9**6)), *((f"{n}/x", hard("x")) for n in "abc")), "100 ti"),
+        (lambda: make_layer(("x", b"1" * 999))[:600], "whole tar archive"),
+        (lambda: b"not tar" * 99, "whole tar archive"),
+    ],
+)
+def test_a_hostile_layer_is_refused_and_leaves_nothing(tmp_path, monkeypatch, layer, cause):
+    monkeypatch.setattr(unpacking, "_UNSUSPICIOUS_BYTES", 1 << 20)
+    with pytest.raises(Problem, match=cause):
+        pack(write_layout(tmp_path / "image", layer()))
+    assert not list(tmp_path.glob("cache/images/*"))
+
+
+@pytest.mark.parametrize(("limit", "cause"), [("IMAGE_BYTES_MAX", " GB"), ("ENTRIES_MAX", "files")])
+def test_a_large_image_is_refused(tmp_path, monkeypatch, limit, cause):
+    monkeypatch.setattr(unpacking, limit, 3)
+    with pytest.raises(Problem, match=f"more than .*{cause}"):
+        pack(write_layout(tmp_path / "image", BASE))
+
+
+def test_a_replaced_layer_is_noticed(tmp_path):
+    parts = list_parts([("a", "amd64", [BASE], {})], lambda _: make_layer(("f", b"5")))
+    with pytest.raises(Problem, match="is damaged"):
+        pack(write_parts(tmp_path / "image", parts))
+
+
+@pytest.mark.parametrize("compress", [bytes, gzip.compress, zstandard.compress])
+def test_an_archive_is_chosen_from_by_tag_and_processor(tmp_path, compress):
+    wanted = [("one", "amd64"), ("one", "arm64"), ("two", "amd64")]
+    images = [(*x, [make_layer(("f", "".join(x).encode()))], {}) for x in wanted]
+    archive = tmp_path / "images.tar"
+    archive.write_bytes(compress(make_layer(*list_parts(images, compress).items())))
+    assert read_files(pack(f"{archive}:one", machine="aarch64")) == {"f": b"onearm64"}
+    assert read_files(pack(f"{archive}:two", machine="x86_64")) == {"f": b"twoamd64"}
+    for name, machine, cause in [
+        (archive, "x86_64", "several images"),
+        (f"{archive}:three", "", "no image three"),
+        (f"{archive}:two", "aarch64", "linux on x86_64, and not for Linux on aarch64"),
+        (f"{archive}.gz", "", "neither an archive nor"),
+    ]:
+        with pytest.raises(Problem, match=cause):
+            pack(name, machine=machine)
+
+
+def test_an_image_is_read_once_and_replaces_its_earlier_version(tmp_path):
+    screen = Screen()
+    for text in (b"1", b"2"):
+        image = write_layout(tmp_path / "image", make_layer(("f", text)))
+        assert read_files(pack(image, screen)) == read_files(pack(image, screen)) == {"f": text}
+        assert screen.read().count("reading the image") == 1
+    assert len(list(tmp_path.glob("cache/images/*"))) == 1
+
+
+@pytest.mark.full
+def test_podman_and_its_archives_give_the_same_tree(tmp_path, monkeypatch):
+    if not shutil.which("podman"):
+        pytest.skip("this system lacks the program podman")
+    settings = f'[storage]\ndriver = "vfs"\ngraphroot = "{tmp_path}/g"\nrunroot = "{tmp_path}/r"\n'
+    (tmp_path / "storage.conf").write_text(settings)
+    monkeypatch.setenv("CONTAINERS_STORAGE_CONF", str(tmp_path / "storage.conf"))
+    monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/no-engine")
+    write_layout(tmp_path / "made", BASE, make_layer((".wh.f", b"")), Env=["A=b"])
+    script = """podman tag $(podman pull -q oci:made) study; podman save -qo docker.tar study
+    podman save --format oci-archive -qo oci.tar study
+    podman save --format oci-dir -qo oci study"""
+    subprocess.run(["sh", "-ec", script], cwd=tmp_path, check=True)
+    for name in ("study", tmp_path / "docker.tar", tmp_path / "oci.tar", tmp_path / "oci"):
+        environment = pack(name)
+        assert (read_files(environment) | {"f": b"4"}, environment.variables) == (
+            BEFORE,
+            {"A": "b"},
+        )
+    with pytest.raises(Problem, match=r"podman says: .*absent"):
+        pack("absent")
+
+
+def test_secrets_stay_and_are_named(tmp_path):
+    public = {"PATH": "/nix/store/" + "a1" * 16, "GPG_KEY": "A0" * 20, "USE_AUTH": "1"}
+    public |= {"PYTHON_SHA256": "a0" * 32, "TOKEN_FILE": "/run/token"}
+    private = {"HF_TOKEN": "abc", "DATABASE": "postgres://ann:pw@db/x", "X": "/Q7" + "a1B" * 12}
+    files = ("root/.ssh/config", "home/ann/.netrc", "app/.env", "app/run.py", "usr/test/id_rsa")
+    image = write_layout(
+        tmp_path / "image",
+        make_layer(*((name, b"x") for name in files)),
+        Env=["HOME=/root", *map("=".join, (public | private).items())],
+        WorkingDir="/app",
+        Entrypoint=["python", "run.py", "-v"],
+    )
+    environment = pack(image, screen := Screen())
+    assert (environment.variables, set(read_files(environment))) == (public, set(files[3:]))
+    assert environment.entry_point == ("python", "/app/run.py", "-v")
+    assert "secrets: DATABASE, HF_TOKEN, X." in (text := screen.read())
+    assert "secrets: /root/.ssh, /home/ann/.netrc, /app/.env" in text
+
+
+def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
+    (tmp_path / "project").mkdir()
+    one, two = (write_layout(tmp_path / name, BASE) for name in "ab")
+
+    def settle(image, seller, answer, token=""):
+        (screen := Screen()).answer = answer
+        (consent := Consent(bytes(tmp_path / "project"))).token = token
+        with open_packer(image, screen) as packer:
+            packer.settle(consent, {seller: seller}, "")
+            assert packer.extra in consent.find_scope([seller]).extras
+        return len(screen.questions)
+
+    assert settle(one, "bob", "y", token="t") == 1
+    for answer in (None, "n"):
+        with pytest.raises(Problem, match="the image was not sent"):
+            settle(one, "bob", answer)
+    asked = [(one, "bob"), (one, "bob"), (one, "cy"), (two, "bob")]
+    assert [settle(*pair, "y") for pair in asked] == [1, 0, 1, 1]
+
+
+@pytest.mark.parametrize(
+    ("typed", "line"),
+    [
+        ("--rm -i -v @:/data tex pdflatex /data/a.tex", "--image tex -- pdflatex @/a.tex"),
+        ("-it -w /src -v@:/src:ro -e A=/src/b gcc", "--image gcc --tty --env A=@/b"),
+        ("-p 127.0.0.1:80:8080 --gpus=all -u 5 x", "--image x --port 80:8080 --gpus 1"),
+        ("--mount type=bind,src=/big,dst=/d x ls /d", "--image x --include /big -- ls /big"),
+        ("--network host x", "--image x (that has nothing for --network)"),
+    ],
+)
+def test_docker_run_is_translated(tmp_path, monkeypatch, typed, line):
+    monkeypatch.chdir(tmp_path)
+    with pytest.raises(Problem) as raised:
+        refuse_docker_run(["docker", "run", *typed.replace("@", str(tmp_path)).split()])
+    assert raised.value.remedy.endswith(f": econode exec {line}".replace("@", str(tmp_path)))

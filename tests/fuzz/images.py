@@ -1,0 +1,49 @@
+"""Reads images' layers and archives. Whatever is accepted must be a tree that a seller accepts."""
+
+import gzip
+import io
+import tarfile
+import tempfile
+from pathlib import Path
+
+from econode.formats.commands.manifest import decode_manifest, encode_manifest
+from econode.images.flattening import Flattener
+from econode.images.indexes import choose_image
+from econode.images.sources import extract_parts
+from econode.images.unpacking import Archive, Budget
+from node.folders.checkout import check_tree
+from tests.containers.images import link, list_parts, make_layer
+
+_BASE = make_layer(("usr/bin/a", b"1"), ("bin", link("usr/bin")), ("loop", link("loop")))
+
+
+def _open(data: bytes) -> io.BufferedReader:
+    return io.BufferedReader(io.BytesIO(data))
+
+
+def make_layers() -> list[bytes]:
+    hard = {"type": tarfile.LNKTYPE, "linkname": "bin/a"}
+    plain = make_layer(("bin/b", hard), ("usr/.wh..wh..opq", b""), ("ä", b"2"))
+    return [plain[:4_096], gzip.compress(plain, mtime=0)]
+
+
+def flatten_layer(data: bytes) -> int:
+    with tempfile.TemporaryDirectory() as folder:
+        flattener = Flattener(Path(folder), budget := Budget(len(data)))
+        for layer in (_BASE, data):
+            flattener.add_layer(Archive(_open(layer), budget))
+        entries = decode_manifest(encode_manifest(entry for entry, _ in flattener.finish()))
+    check_tree({entry.path: entry for entry in entries})
+    return len(entries)
+
+
+def make_archives() -> list[bytes]:
+    saved = {"manifest.json": b'[{"Config": "c", "Layers": []}]', "c": b'{"os": "linux"}'}
+    layout = list_parts([("a", "amd64", [b""], {"Env": ["A=b"]})])
+    return [make_layer(*parts.items()).rstrip(b"\0") + bytes(1_024) for parts in (saved, layout)]
+
+
+def choose_from_archive(data: bytes) -> int:
+    with tempfile.TemporaryDirectory() as folder:
+        locate = extract_parts(_open(data), Path(folder), Budget(len(data)))
+        return len(choose_image(locate, "", "").layers)
