@@ -85,6 +85,8 @@ nav:
           - reference/files.md
           - reference/native.md
           - reference/environments.md
+          - reference/images.md
+          - reference/git.md
           - reference/container.md
           - reference/offers.md
           - reference/agents.md

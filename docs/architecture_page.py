@@ -10,7 +10,7 @@ FOLDERS = {
     "econode": {
         "base": "formats schemas text machine project",
         "the client; tasks": "client jobs selling",
-        "`exec`": "exec folders environments",
+        "`exec`": "exec folders environments images",
         "the Executor": "pool runtime values",
         "MCP, A2A; former names": "gateways legacy",
     },

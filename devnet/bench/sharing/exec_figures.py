@@ -16,6 +16,7 @@ from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.report import Recorder, Report
+from devnet.bench.sharing.exec_image import compare_starts
 from devnet.bench.sharing.exec_loop import compare_edits, compare_streams
 from devnet.bench.sharing.exec_ways import Exec, open_ways
 from node.problem import Problem
@@ -43,7 +44,7 @@ def measure(rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: 
         compare_edits(recorder, top, ways, rounds, "LAN")
     if has_sizes:
         with tempfile.TemporaryDirectory(prefix="econode-exec-", dir=directory) as name:
-            _measure_sizes(recorder, Path(name).resolve())
+            _measure_sizes(recorder, Path(name).resolve(), rounds)
     return recorder.finish()
 
 
@@ -121,11 +122,12 @@ def _compare(recorder: Recorder, top: Path, ways: dict[str, Run], rounds: int) -
         recorder.add(name, "s", seconds)
 
 
-def _measure_sizes(recorder: Recorder, top: Path) -> None:
+def _measure_sizes(recorder: Recorder, top: Path, rounds: int) -> None:
     """How time and memory grow with the folder. On loopback, so that the line hides nothing."""
     with closing(Night(top, Loopback(NAMES))) as night:
         night.gather([BOB])
         _exec(top, night.find_project(ANN))
+        compare_starts(recorder, top, rounds)
         for size in (500_000_000, 5_000_000_000):
             (project := top / f"bytes-{size}").mkdir()
             with (project / "data.raw").open("wb") as file:

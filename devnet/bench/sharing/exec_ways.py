@@ -38,9 +38,11 @@ class Exec:
             "PATH": f"{environment}/bin:{os.defpath}",
         }
 
-    def run(self, project: Path, argv: Sequence[str] = ("true",)) -> None:
+    def run(
+        self, project: Path, argv: Sequence[str] = ("true",), options: Sequence[str] = ()
+    ) -> None:
         """Send the project, run a command in it, and fetch the changes."""
-        _run([*self._command, "--", *argv], cwd=project, env=self._variables)
+        _run([*self._command, *options, "--", *argv], cwd=project, env=self._variables)
 
     def start(
         self, project: Path, argv: Sequence[str], options: Sequence[str], **streams: Any
