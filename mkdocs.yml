@@ -46,6 +46,7 @@ nav:
       - sweeps.md
       - queue.md
       - automation.md
+      - workspaces.md
       - pool.md
       - models.md
       - agents-memory.md

@@ -46,6 +46,7 @@ SECTIONS = {
     "Running commands": [
         *(f"econode.commands.{name}" for name in ("run", "start", "attach", "fetch")),
         *(f"econode.async_commands.{name}" for name in ("run", "start", "attach", "fetch")),
+        "econode.workspace.Workspace",
     ],
     "Running your own functions": ["econode.Executor", "econode.Pool", "econode.Unchecked"],
     "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],

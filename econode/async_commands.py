@@ -1,6 +1,7 @@
 """Runs commands at partners from asyncio or trio. `commands` is its blocking twin."""
 
 import os
+import signal
 from collections.abc import Iterable, Sequence
 from contextlib import AsyncExitStack, suppress
 from subprocess import DEVNULL, PIPE
@@ -9,7 +10,7 @@ from typing import IO, Any, Self, Unpack
 import anyio
 from anyio.abc import ByteReceiveStream, ByteSendStream, Process
 
-from econode.commands import CompletedCommand, complete
+from econode.commands import CompletedCommand, complete, decode_text
 from econode.exec.handover import (
     CommandOptions,
     Handover,
@@ -68,11 +69,20 @@ class AsyncCommand:
         async with self._handover.connection.copy() as node:
             await node.jobs.cancel(self.job)
 
+    def send_signal(self, number: int) -> None:
+        """Signal the command's process group at the partner.
+
+        Args:
+            number: The signal, such as `signal.SIGTERM`.
+        """
+        if self._process.returncode is None and not self._handover.pass_signal(number):
+            self._process.send_signal(signal.Signals(number))
+
     async def __aenter__(self) -> Self:
         return self
 
     async def __aexit__(self, kind: type[BaseException] | None, *_: object) -> None:
-        if kind is not None:
+        if kind is not None and not self._handover.pass_signal(signal.SIGKILL):
             with suppress(ProcessLookupError):  # it has ended already
                 self._process.kill()
         with anyio.CancelScope(shield=kind is not None):
@@ -80,7 +90,7 @@ class AsyncCommand:
             await self.wait()
 
 
-async def _spawn(request: dict[str, Any], node: Node | None, **popen: Any) -> AsyncCommand:
+async def spawn(request: dict[str, Any], node: Node | None, **popen: Any) -> AsyncCommand:
     handover = Handover(request, node, is_quiet=popen["stderr"] is not None)
     async with AsyncExitStack() as on_failure:
         on_failure.callback(handover.close)
@@ -126,7 +136,7 @@ async def start(
         CommandFailed: The command could not be started.
     """
     request = make_start_request(args, shell, stdin, options)
-    return await _spawn(request, node, cwd=cwd, stdin=stdin, stdout=stdout, stderr=stderr)
+    return await spawn(request, node, cwd=cwd, stdin=stdin, stdout=stdout, stderr=stderr)
 
 
 async def run(
@@ -165,7 +175,7 @@ async def run(
     async def capture(name: str, stream: ByteReceiveStream | None) -> None:
         if stream is not None:
             data = b"".join([piece async for piece in stream])
-            captured[name] = data.decode(errors="replace") if text else data
+            captured[name] = decode_text(data) if text else data
 
     target = PIPE if capture_output else None
     with open_input(input) as stdin:
@@ -208,7 +218,7 @@ async def attach(
         CommandFailed: The job is unknown, or its partner cannot be reached.
     """
     request = make_job_request("attach", job)
-    return await _spawn(request, node, stdin=DEVNULL, stdout=stdout, stderr=stderr)
+    return await spawn(request, node, stdin=DEVNULL, stdout=stdout, stderr=stderr)
 
 
 async def fetch(
@@ -229,5 +239,5 @@ async def fetch(
         CommandFailed: The files could not be fetched, or the command was stopped.
     """
     request = make_job_request("fetch", job, accept)
-    async with await _spawn(request, node, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL) as helper:
+    async with await spawn(request, node, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL) as helper:
         return helper.summary

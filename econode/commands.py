@@ -39,8 +39,9 @@ class Command(subprocess.Popen[Any]):
     """A command at a partner, from `start` or `attach`.
 
     It is the `subprocess.Popen` of a local process that stands in for the command, as `ssh` would.
-    So it has `stdout`, `poll`, `wait` and `communicate`. The return code is the command's, or 125
-    if Econode has failed or has stopped it. The files have arrived when `wait` returns.
+    So it has `stdout`, `poll`, `wait`, `communicate` and `send_signal`. The return code is the
+    command's, or 125 if Econode has failed or has stopped it. The files have arrived when `wait`
+    returns.
 
     Attributes:
         job: The job's id.
@@ -54,6 +55,11 @@ class Command(subprocess.Popen[Any]):
         """The job's cost, its files, and any error. Reading it waits for the command's end."""
         return self._handover.read_summary(self.wait())
 
+    def send_signal(self, sig: int) -> None:
+        """Signal the command's process group at the partner, as `terminate` and `kill` do."""
+        if self.poll() is None and not self._handover.pass_signal(sig):
+            super().send_signal(sig)
+
     def cancel(self) -> None:
         """Stop the command. Unlike after `kill`, its files so far still arrive."""
         with closing(self._handover.connection.copy()) as node:
@@ -66,7 +72,7 @@ class Command(subprocess.Popen[Any]):
         self._handover.read_summary(self.wait())
 
 
-def _spawn(request: dict[str, Any], node: Node | None, text: bool, **popen: Any) -> Command:
+def spawn(request: dict[str, Any], node: Node | None, text: bool, **popen: Any) -> Command:
     handover = Handover(request, node, is_quiet=popen["stderr"] is not None)
     if text:
         popen |= {"encoding": "utf-8", "errors": "replace"}
@@ -80,7 +86,7 @@ def _spawn(request: dict[str, Any], node: Node | None, text: bool, **popen: Any)
             check_summary(command.summary)
         on_failure.pop_all()
     command.job = handover.job
-    command.args = request.get("argv", [command.job])
+    command.args = [command.job]
     return command
 
 
@@ -116,7 +122,9 @@ def start(
         CommandFailed: The command could not be started.
     """
     request = make_start_request(args, shell, stdin, options)
-    return _spawn(request, node, text, cwd=cwd, stdin=stdin, stdout=stdout, stderr=stderr)
+    command = spawn(request, node, text, cwd=cwd, stdin=stdin, stdout=stdout, stderr=stderr)
+    command.args = args
+    return command
 
 
 def run(
@@ -177,6 +185,11 @@ def run(
     return complete(CompletedCommand(args, command.wait(), output, errors), command.summary, check)
 
 
+def decode_text(data: bytes) -> str:
+    """Captured output as `subprocess` gives it with `text`."""
+    return data.decode(errors="replace").replace("\r\n", "\n").replace("\r", "\n")
+
+
 def complete(done: CompletedCommand, summary: Summary, check: bool) -> CompletedCommand:
     done.summary = summary
     check_summary(summary, done.stdout, done.stderr)
@@ -209,7 +222,7 @@ def attach(
         CommandFailed: The job is unknown, or its partner cannot be reached.
     """
     request = make_job_request("attach", job)
-    return _spawn(request, node, text, stdin=DEVNULL, stdout=stdout, stderr=stderr)
+    return spawn(request, node, text, stdin=DEVNULL, stdout=stdout, stderr=stderr)
 
 
 def fetch(
@@ -230,4 +243,4 @@ def fetch(
         CommandFailed: The files could not be fetched, or the command was stopped.
     """
     request = make_job_request("fetch", job, accept)
-    return _spawn(request, node, False, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL).summary
+    return spawn(request, node, False, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL).summary

@@ -38,7 +38,7 @@ ECONODE_ORDER = (
     # All that uses a connected client.
     *("client.memory_files", "client.memory_archive"),
     *("langgraph", "offering", "pool", "exec", "commands"),
-    *("async_commands", "gateways", "legacy"),
+    *("async_commands", "workspace", "gateways", "legacy"),
 )
 """Folders and modules of `econode/`: each may import those before it. A module that is named here
 ranks apart from the rest of its folder."""

@@ -15,7 +15,7 @@ from devnet.vectors.form import Layer, Setting, VectorFile
 from devnet.vectors.kinds import describe
 from devnet.vectors.places import CLIENT, digest
 from econode.formats.commands import queue_messages as runs
-from econode.formats.commands import streams
+from econode.formats.commands import steps, streams
 from econode.formats.commands.manifest import make_key
 from econode.formats.commands.messages import (
     MESSAGE_BYTES_MAX,
@@ -94,6 +94,11 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (streams.Read(_RUN, 0, 7), [_SHORT_ID, ("stream", (1 << 62) + 1)]),
     (streams.Segment(b"bye\r\n", is_last=True, exit_code=0), [("exit_code", 256)]),
     (streams.Close(_RUN, 1), [_SHORT_ID]),
+    (steps.StartStep(_RUN, 7, (b"make",), edits=_RECIPE, known_changes=b""), [("argv", [])]),
+    (steps.PollStep(_RUN, 7, 8), [_SHORT_ID, ("offset", -1)]),
+    (steps.FeedStep(_RUN, 7, 0, b"yes\n", is_last=True), [("step", -1)]),
+    (steps.Signal(_RUN, 7, 1, "SIGTERM"), [("name", "15")]),
+    (steps.StepProgress(True, log=b"\1\0\0\0\3ok\n", exit_code=0), [("exit_code", 256)]),
 )
 """A valid message of each type, and values that its fields must not have."""
 _SINGLE_SEGMENT = b"\xa0"

@@ -175,6 +175,7 @@ class SellerChecker:
             "--port": (options.ports, abilities.has_streams),
             "--after": (options.after and options.is_detached, abilities.runs_chains),
             "--check": (options.is_checked, abilities.states_conditions),
+            "a workspace": (options.idle_s, abilities.takes_steps),
             "--urgent": (options.bid > NO_BID, abilities.has_queue),
         }
         for name, (value, is_supported) in typed.items():

@@ -24,6 +24,7 @@ _PREPARATION_STEP = re.compile(
 )
 _NOTES_MAX = 100
 _TERMINAL_SECONDS = 0.25
+_SIGNAL_SECONDS = 5.0
 _LOG_SECONDS = 15.0
 _PROGRESS_STEP_BYTES = 256 << 10
 
@@ -46,6 +47,18 @@ class Display:
         self._has_bar = self._is_mid_line = self._is_styled = False
         self._shown_s = time.monotonic()
         self._printed: set[str] = set()
+        self.forward_signal: Callable[[int, float], bool] | None = None
+        """Set by the running command. It gets a signal and a timeout, and says whether it came."""
+        self.sent_signals: set[int] = set()
+
+    def pass_signal(self, number: int) -> bool:
+        """Whether a signal has reached the command."""
+        if self.forward_signal is None:
+            return False
+        self.sent_signals.add(number)
+        with suppress(Problem):  # the line is down
+            return self.forward_signal(number, _SIGNAL_SECONDS)
+        return False
 
     @contextmanager
     def use_screen(self) -> Iterator[None]:

@@ -4,7 +4,7 @@ import socket
 import threading
 from collections.abc import Sequence
 from concurrent.futures import Future, wait
-from contextlib import ExitStack, closing, suppress
+from contextlib import ExitStack, suppress
 
 from econode.exec.link import Seller
 from econode.exec.options import PortPair
@@ -21,7 +21,9 @@ class Forwarder:
 
     def __init__(self, pairs: Sequence[PortPair], cleanup: ExitStack) -> None:
         self._listeners = {pair: cleanup.enter_context(_listen(pair)) for pair in pairs}
-        self._slots = threading.Semaphore(STREAMS_MAX * 3 // 4)  # the rest is for terminals
+        self._slots = threading.Semaphore(STREAMS_MAX)
+        for listener in self._listeners.values():
+            cleanup.callback(_stop_listening, listener)
         self._downloads: set[Future[None]] = set()
         cleanup.push(self._finish_downloads)
 
@@ -30,22 +32,33 @@ class Forwarder:
         if error_type is None:
             wait(list(self._downloads), _LAST_OUTPUT_SECONDS)
 
-    def start(self, seller: Seller, run: bytes) -> None:
-        for pair, listener in self._listeners.items():
+    def start(self, seller: Seller, run: bytes) -> list[int]:
+        """Returns the local ports."""
+        ports = [listener.getsockname()[1] for listener in self._listeners.values()]
+        for port, (pair, listener) in zip(ports, self._listeners.items(), strict=True):
             seller.link.display.print_status(
-                f"http://127.0.0.1:{pair.local} leads to the command's port {pair.remote}"
+                f"http://127.0.0.1:{port} leads to the command's port {pair.remote}"
             )
             start_thread(self._accept, listener, seller, run, pair.remote)
+        return ports
 
     def _accept(self, listener: socket.socket, seller: Seller, run: bytes, port: int) -> None:
         with suppress(OSError):  # the listener was closed
-            while self._slots.acquire():
+            while True:
                 connection, _ = listener.accept()
+                if not self._slots.acquire(blocking=False):
+                    seller.link.display.print_status_once(
+                        f"at most {STREAMS_MAX} connections are forwarded at once; others wait"
+                    )
+                    self._slots.acquire()
                 start_thread(self._serve, connection, seller, Open(run, make_stream_number(), port))
 
     def _serve(self, connection: socket.socket, seller: Seller, request: Open) -> None:
         try:
-            with connection, closing(RemoteStream(seller, request)) as stream:
+            with connection, ExitStack() as cleanup:
+                stream = RemoteStream(seller, request)
+                # The seller counts a connection until it has seen its end.
+                cleanup.callback(lambda: wait([stream.close()[1]], _LAST_OUTPUT_SECONDS))
                 download: Future[None] = Future()
                 self._downloads.add(download)
                 download.add_done_callback(self._downloads.discard)
@@ -64,6 +77,12 @@ def _listen(pair: PortPair) -> socket.socket:
         detail = f"port {pair.local} of this machine cannot be used: {cause}"
         other = 10_000 + (pair.local + 1) % 10_000
         raise Problem("port-taken", detail, remedy=f"try --port {other}:{pair.remote}") from None
+
+
+def _stop_listening(listener: socket.socket) -> None:
+    """Closing alone would leave the port taken, as long as a thread waits in `accept`."""
+    with suppress(OSError):
+        listener.shutdown(socket.SHUT_RDWR)
 
 
 def _relay(connection: socket.socket, stream: RemoteStream, download: "Future[None]") -> None:

@@ -3,10 +3,11 @@
 import json
 import os
 import re
+import signal
 import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from subprocess import DEVNULL, PIPE
 from typing import Annotated, Any, TypedDict
 
@@ -14,7 +15,9 @@ import msgspec
 
 from econode.connection import connect_anew
 from econode.errors import CommandFailed, Error
+from econode.exec.doors import Door
 from econode.exec.summary import Summary
+from econode.formats.commands.steps import IDLE_SECONDS_MAX
 from econode.node import Node
 
 _JOB_ID_BYTES = 64
@@ -43,6 +46,8 @@ class CommandOptions(TypedDict, total=False):
         retry: After the partner's reboot, begin again with the files so far.
         verify: Have a second partner run it too, and compare, as `--check` does.
         after: The id of a job. The command starts once that has succeeded, from the files it left.
+        inside: The id of a running job or workspace, in whose container the command runs as a step.
+            Of the other options, only `env` applies then.
     """
 
     yes: bool
@@ -62,6 +67,23 @@ class CommandOptions(TypedDict, total=False):
     retry: bool
     verify: bool
     after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
+    inside: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
+
+
+def read_argv(
+    args: str | Sequence[str | os.PathLike[str]], shell: bool, env: Mapping[str, str] | None
+) -> list[str]:
+    """Check a command and its variables. Raises TypeError or ValueError."""
+    words = [args] if isinstance(args, str | os.PathLike) else args
+    argv = list(map(os.fsdecode, words))
+    if not (argv and argv[0]) or "\0" in "".join(argv):
+        raise ValueError(f"expected a command without a null character, got {args!r:.200}")
+    # With `subprocess`, it is usual to pass all variables and a few more.
+    if env and os.environ and os.environ.keys() <= set(env):
+        raise ValueError(
+            "`env` goes to the partner: name only the variables that the command needs"
+        )
+    return ["sh", "-c", *argv] if shell else argv
 
 
 def make_start_request(
@@ -71,10 +93,7 @@ def make_start_request(
     options: CommandOptions,
 ) -> dict[str, Any]:
     """Raises TypeError or ValueError."""
-    words = [args] if isinstance(args, str | os.PathLike) else args
-    argv = list(map(os.fsdecode, words))
-    if not (argv and argv[0]) or "\0" in "".join(argv):
-        raise ValueError(f"expected a command without a null character, got {args!r:.200}")
+    argv = read_argv(args, shell, options.get("env"))
     if options.get("detach") and stdin == PIPE:
         raise ValueError("a detached command needs its whole input at once: give a file as `stdin`")
     if options.get("detach") and options.get("verify"):
@@ -85,16 +104,26 @@ def make_start_request(
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")
     given = {name: value for name, value in options.items() if value is not None}
-    # With `subprocess`, it is usual to pass all variables and a few more.
-    if os.environ and os.environ.keys() <= set(options.get("env") or ()):
-        raise ValueError(
-            "`env` goes to the partner: name only the variables that the command needs"
-        )
     try:
         checked = msgspec.convert(msgspec.to_builtins(given, enc_hook=os.fspath), CommandOptions)
     except msgspec.ValidationError as error:
         raise ValueError(f"invalid option: {error}") from None
-    return {"action": "start", "argv": ["sh", "-c", *argv] if shell else argv, "options": checked}
+    if "inside" not in given:
+        return {"action": "start", "argv": argv, "options": checked}
+    if others := given.keys() - {"inside", "env"}:
+        raise ValueError(f"a step has its job's partner, files and limits: omit `{min(others)}`")
+    return {"action": "step", "job": given["inside"], "argv": argv, "options": checked}
+
+
+def make_workspace_request(idle_s: int, options: CommandOptions) -> dict[str, Any]:
+    """Raises TypeError or ValueError."""
+    if not (isinstance(idle_s, int) and 0 < idle_s <= IDLE_SECONDS_MAX):
+        raise ValueError(f"expected `idle` from 1 to {IDLE_SECONDS_MAX} seconds, got {idle_s!r}")
+    for name in ("detach", "retry", "verify", "after", "inside"):
+        if options.get(name):
+            raise ValueError(f"a workspace is one run that lasts with this program: omit `{name}`")
+    # Steps may run anything, so the workspace gets the environment that a shell would.
+    return make_start_request(["sh"], False, DEVNULL, options) | {"idle_s": idle_s}
 
 
 def make_job_request(
@@ -129,11 +158,16 @@ class Handover:
         self.connection = connect_anew(node)
         self.job = ""
         self._summary: Summary | None = None
-        request = request | {
-            "node": self.connection.describe(),
-            "is_quiet": is_quiet,
-            "parent": os.getpid(),
-        }
+        self._action = request["action"]
+        request = (
+            {"door": Door.PYTHON}
+            | request
+            | {
+                "node": self.connection.describe(),
+                "is_quiet": is_quiet,
+                "parent": os.getpid(),
+            }
+        )
         # The request holds a token, which other users could read in a command line.
         self._exchange = tempfile.TemporaryFile()  # noqa: SIM115
         self._exchange.write(json.dumps(request).encode())
@@ -141,12 +175,30 @@ class Handover:
         reading, writing = os.pipe()
         self.started_pipe = os.fdopen(reading, "rb", 0)
         self._helpers_end = os.fdopen(writing, "wb", 0)
-        self.descriptors = self._exchange.fileno(), writing
+        signals, signalling = os.pipe()
+        self._helpers_signals = os.fdopen(signals, "rb", 0)
+        self._signals = os.fdopen(signalling, "wb", 0)
+        self.descriptors = self._exchange.fileno(), writing, signals
         start = _START.format(list(map(os.path.abspath, sys.path)))
         self.argv = [sys.executable, "-P", "-c", start, *map(str, self.descriptors)]
 
     def note_spawned(self) -> None:
         self._helpers_end.close()
+        self._helpers_signals.close()
+
+    def pass_signal(self, number: int) -> bool:
+        """Have the helper signal the command. False if the signal is for the helper itself.
+
+        Killing the helper cancels a whole job, even while the line is down. Any signal to the
+        helper of `attach` leaves the job alone.
+        """
+        is_own = self._action == "start" and number != signal.SIGKILL
+        if not (self.job and number and (is_own or self._action == "step")):
+            return False
+        data = bytes([signal.Signals(number)])
+        with suppress(BrokenPipeError, ValueError):  # the helper has ended
+            self._signals.write(data)
+        return True
 
     def read_job(self) -> str:
         """Wait until the command's output is about to follow. Empty if the helper ends first."""
@@ -178,7 +230,8 @@ class Handover:
         return Summary(self.job, error=error)
 
     def close(self) -> None:
-        for file in (self._exchange, self.started_pipe, self._helpers_end):
+        self.note_spawned()
+        for file in (self._exchange, self.started_pipe, self._signals):
             file.close()
 
 

@@ -1,89 +1,51 @@
 """The process that runs one command for a Python program. `handover` starts it.
 
-Its standard streams are the command's. Its two arguments are descriptors. The first is a file that
+Its standard streams are the command's. Its arguments are descriptors. The first is a file that
 holds the request, and at the end the summary. The second is a pipe, which gets the job's id once
-the command's output is about to follow.
+the command's output is about to follow. The third is a pipe that brings signals for the command.
 """
 
 import json
 import os
+import resource
 import signal
 import sys
 import time
 from contextlib import suppress
 from dataclasses import asdict
 from functools import partial
-from pathlib import Path
-from typing import Any
+from typing import Any, NoReturn
 
-from econode.client.address import Place
-from econode.client.caller import Caller
-from econode.client.plain_transport import PlainTransport
-from econode.client.transport import Blocking, finish
 from econode.exec import starting, summarizing
 from econode.exec.display import Display
-from econode.exec.link import explain
+from econode.exec.doors import Door
 from econode.exec.options import Options, list_paths, read_memory
+from econode.exec.program_display import ProgramDisplay, open_caller
 from econode.folders.consent import Consent
-from econode.formats.commands.messages import STDERR
+from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.pool.termination import start_thread
-from econode.problem import Problem
-from econode.text.json_text import make_printable
 
-_PATIENCE_SECONDS = 1.0
-"""For one request. The link itself waits for a node that restarts."""
+_ENDING_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGKILL)
+_RETRY_SECONDS = 0.1
 
 
-class _ProgramDisplay(Display):
-    """Asks nothing. If it `is_quiet`, standard error gets only the command's own bytes."""
-
-    def __init__(self, started_pipe: int, is_quiet: bool) -> None:
-        super().__init__(self._print_unless_quiet)
+class _HelperDisplay(ProgramDisplay):
+    def __init__(self, request: dict[str, Any], started_pipe: int) -> None:
+        super().__init__(Door(request["door"]), request["is_quiet"])
         self._started_pipe = started_pipe
-        self._is_quiet = is_quiet
-
-    def _print_unless_quiet(self, line: str) -> None:
-        if not self._is_quiet:
-            os.write(STDERR, f"{make_printable(line)}\n".encode())
-
-    def reset_terminal(self) -> None:
-        if self._is_quiet:
-            self._is_mid_line = False
-        super().reset_terminal()
-
-    def can_ask(self) -> bool:
-        return False
-
-    def report_problem(self, problem: Problem) -> None:
-        if problem.type == "not-confirmed":
-            problem.remedy = "yes=True agrees that the partner can read it"
-        self.note_problem(problem)
 
     def announce_attended(self, job: str) -> None:
         with suppress(BrokenPipeError):  # the command has moved, and was announced before
             os.write(self._started_pipe, job.encode())
 
-    def announce_detached(self, job: str) -> None:
-        """The summary has the id, and follows at once."""
 
-
-def _open_caller(node: dict[str, Any]) -> Caller:
-    place = Place(Path(node["home"]), node["url"], node["token"])
-    with explain():
-        if (place.url or "").lower().startswith("https:"):
-            from econode.client.authorities import make_context  # slow to import
-
-            transport = Blocking(make_context(node["ca_file"]))
-        else:
-            transport = PlainTransport(verify=False)
-        caller = Caller(place.find, transport, None, _PATIENCE_SECONDS)
-        finish(caller.open())
-    return caller
-
-
-def _read_options(argv: list[str], given: dict[str, Any]) -> Options:
+def _read_options(request: dict[str, Any]) -> Options:
+    given = request["options"]
+    idle_s = request.get("idle_s", 0)
     return Options(
-        argv=argv,
+        argv=request["argv"],
+        idle_s=idle_s,
+        typed_argv=WORKSPACE_ARGV if idle_s else (),
         on=given.get("on"),
         cores=given.get("cores"),
         memory_bytes=read_memory(given.get("memory"), "memory"),
@@ -103,36 +65,65 @@ def _read_options(argv: list[str], given: dict[str, Any]) -> Options:
 
 
 def _serve(request: dict[str, Any], display: Display) -> int:
-    with summarizing.open_link(partial(_open_caller, request["node"]), display) as link:
+    with summarizing.open_link(partial(open_caller, request["node"]), display) as link:
         if request["action"] == "start":
-            options = _read_options(request["argv"], request["options"])
+            options = _read_options(request)
             consent = Consent(os.getcwdb(), options.paths)
             options = starting.complete_options(options, consent, display)
             return starting.run_command(options, link, consent)
         from econode.exec import returning
 
+        if request["action"] == "step":
+            variables = request["options"].get("env", {})
+            return returning.run_inside(link, request["job"], request["argv"], variables)
         os.chdir(returning.find_root(link, request["job"]))
         if request["action"] == "attach":
             return returning.attach(link, request["job"])
         return returning.fetch(link, request["job"], bool(request["accept"]), request["accept"])
 
 
-def _exit_with_parent(parent: int) -> None:
+def _exit_with_parent(parent: int, display: Display, is_step: bool) -> None:
     """An attended command must not go on spending after its program was killed."""
     while os.getppid() == parent:
         time.sleep(1)
+    if is_step:  # the node cancels only whole jobs
+        display.pass_signal(signal.SIGKILL)
     os._exit(128 + signal.SIGHUP)
 
 
+def _pass_signals(pipe: int, display: Display) -> None:
+    """If a signal that would end the command cannot reach it, it ends this process instead."""
+    while data := os.read(pipe, 1):
+        while not (has_come := display.pass_signal(data[0])):
+            if display.forward_signal is None or data[0] in _ENDING_SIGNALS:
+                break
+            time.sleep(_RETRY_SECONDS)
+        if not has_come:
+            os.kill(os.getpid(), data[0])
+
+
+def _exit(exit_code: int, display: Display) -> NoReturn:
+    """End by a signal if the command has, so that `returncode` is negative as in `subprocess`."""
+    number = exit_code - 128
+    is_unread = number == signal.SIGPIPE and display.summary.exit_code is None
+    if is_unread or number in display.sent_signals:
+        resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
+        with suppress(OSError):  # KILL has no handler
+            signal.signal(number, signal.SIG_DFL)
+        os.kill(os.getpid(), number)
+    os._exit(exit_code)  # a thread may still wait for input
+
+
 def main() -> None:
-    exchange_file, started_pipe = map(int, sys.argv[1:])
+    exchange_file, started_pipe, signal_pipe = map(int, sys.argv[1:])
     with open(exchange_file, "r+") as exchange:
         request = json.load(exchange)
-        start_thread(_exit_with_parent, request["parent"])
-        display = _ProgramDisplay(started_pipe, request["is_quiet"])
+        display = _HelperDisplay(request, started_pipe)
+        start_thread(_exit_with_parent, request["parent"], display, request["action"] == "step")
+        start_thread(_pass_signals, signal_pipe, display)
         try:
             exit_code = summarizing.perform(partial(_serve, request), display)
         except KeyboardInterrupt:
             exit_code = 128 + signal.SIGINT
         exchange.write("\n" + json.dumps(asdict(display.summary)) + "\n")
-    os._exit(exit_code)  # a thread may still wait for input
+    _exit(exit_code, display)

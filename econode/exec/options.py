@@ -47,6 +47,8 @@ class Options:
     is_checked: bool = False
     tools: Sequence[str] = ()
     """The arguments of --with."""
+    idle_s: int = 0
+    """If set, the job is a workspace, which ends after so long without a step."""
     image: str = ""
     uses_entry_point: bool = True
     """False if `argv` is the image's own command, which begins with its entry point."""

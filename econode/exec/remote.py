@@ -1,6 +1,7 @@
 """One command at a seller, as `econode exec` sees it."""
 
 import secrets
+import signal
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from dataclasses import replace
@@ -18,6 +19,7 @@ from econode.formats.commands.manifest import Entry, count_bytes, make_key
 from econode.formats.commands.messages import (
     Collect,
     Collected,
+    Done,
     Fetched,
     Leftovers,
     Order,
@@ -25,6 +27,7 @@ from econode.formats.commands.messages import (
     Poll,
     Progress,
 )
+from econode.formats.commands.steps import Signal
 from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
 from econode.pool.remote.line import Ending
 from econode.problem import Problem
@@ -72,6 +75,8 @@ class RemoteCommand:
         """The chunks that have come with the outcome."""
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
+        self.revision = 0
+        """That of the seller, once it has answered a poll."""
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
@@ -116,6 +121,7 @@ class RemoteCommand:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
             progress = self.polled_seller.ask(Poll(self.run, offset, phase, will_fetch), Progress)
             if progress.is_known and not progress.is_withheld:
+                self.revision = progress.revision
                 return progress
             if not is_purchase_pending:
                 empty_polls += 1
@@ -159,6 +165,8 @@ class RemoteCommand:
     def fetch(self, outcome: Outcome | None, delivery: Delivery, display: Display | None) -> Report:
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
         changes = self.changes = self.list_changes(outcome)
+        if display and outcome and (line := outcome.describe_ended_programs()):
+            display.print_status_once(line)
         if outcome is not None:  # first, since repeating a delivery would append its lines again
             self._fetch_leftovers(outcome.leftovers, delivery, display)
         delivery.deliver(changes, partial(self.download, display))
@@ -191,6 +199,11 @@ class RemoteCommand:
             delivery.keep_outside(files, partial(transfer.download, self.seller, display))
         delivery.report.discarded.update(leftovers.discarded)
         delivery.report.lost.update(leftovers.lost)
+
+    def send_signal(self, number: int, timeout_s: float, step: int | None = None) -> bool:
+        """Whether a signal has reached the command, or one of its steps. Needs revision 5."""
+        request = Signal(self.run, step, secrets.randbits(60), signal.Signals(number).name)
+        return self.seller.with_timeout(timeout_s).ask(request, Done).is_taken
 
     def release(self) -> None:
         self.seller.link.send(self.seller.peer, messages.encode(Fetched(self.run)))

@@ -1,8 +1,9 @@
 """Implements `logs`, `fetch` and `undo` of `econode job`, for a command started earlier."""
 
 import os
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, closing, contextmanager, suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -35,6 +36,7 @@ from econode.folders.scope import is_within
 from econode.formats.commands.manifest import list_parents
 from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Outcome
 from econode.formats.commands.revisions import SellerAbilities
+from econode.formats.commands.steps import INPUT_BYTES_MAX
 from econode.formats.commands.streams import Open
 from econode.machine.cache_folder import find_cache
 from econode.problem import Problem
@@ -43,6 +45,7 @@ from econode.schemas.jobs import JobShown
 
 if TYPE_CHECKING:
     from econode.exec.sweep_notes import NotedInput
+    from econode.folders.workspace_files import WorkspaceFiles
 
 
 @contextmanager
@@ -98,7 +101,7 @@ def _follow(link: Link, job: JobShown, waits: bool) -> Outcome | None:
         job = link.call_patiently(SHOW, prefix=job.id)
 
 
-def _find_running(link: Link, job: JobShown) -> RemoteCommand:
+def find_running(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, if it can have a shell or a port. A waiting one will have."""
     if job.command is None or job.state != "running":
         cause = "is no single command" if job.command is None else "has ended"
@@ -114,10 +117,53 @@ def _find_running(link: Link, job: JobShown) -> RemoteCommand:
     return command
 
 
+def _takes_steps(command: RemoteCommand) -> bool:
+    return SellerAbilities.from_revision(command.revision).takes_steps
+
+
+def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> "WorkspaceFiles | None":
+    """None unless the job is a workspace that this user has begun in a project."""
+    from econode.folders.workspace_files import WorkspaceFiles, is_workspace
+
+    if (project := _find_project(link, job)) is None:
+        return None
+    cleanup.callback(project.close)
+    short_id = shorten(job.id)
+    return WorkspaceFiles(project, short_id) if is_workspace(project, short_id) else None
+
+
+def run_inside(link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str]) -> int:
+    """Run a step on this process's own streams, and return its exit code."""
+    job = link.call(SHOW, prefix=prefix)
+    if not _takes_steps(command := find_running(link, job)):
+        raise command.seller.make_problem("its release is too old for steps; its owner can upgrade")
+    return _run_step(link, job, command, argv, variables)
+
+
+def _run_step(
+    link: Link,
+    job: JobShown,
+    command: RemoteCommand,
+    argv: Sequence[str],
+    variables: Mapping[str, str],
+) -> int:
+    from econode.exec.stepping import Step, StepOptions, run_attended
+
+    has_input = not os.path.samestat(os.fstat(0), os.stat(os.devnull))
+    read_input = partial(os.read, 0, INPUT_BYTES_MAX) if has_input else None
+    options = StepOptions(argv, variables, read_input, is_merged=os.path.sameopenfile(1, 2))
+    with ExitStack() as cleanup:
+        step = Step(command, open_workspace_files(link, job, cleanup), link.display)
+        return run_attended(step, options, link.display, job.id)
+
+
 def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
     from econode.exec.terminal import TerminalSession, read_size
 
-    command = _find_running(link, link.call(SHOW, prefix=prefix))
+    job = link.call(SHOW, prefix=prefix)
+    command = find_running(link, job)
+    if argv and read_size() is None and _takes_steps(command):
+        return _run_step(link, job, command, argv, {})
     words = tuple(map(os.fsencode, argv))
     request = Open(command.run, make_stream_number(), argv=words, size=read_size())
     try:
@@ -141,7 +187,7 @@ def show_log(
         link.job = job.id
         try:
             if ports:
-                command = _find_running(link, job)
+                command = find_running(link, job)
                 Forwarder(ports, cleanup).start(command.seller, command.run)
             if _is_sweep(job):
                 from econode.exec.sweep_logs import Choice, SweepLogs
@@ -156,6 +202,8 @@ def show_log(
             display.reset_terminal()
     if outcome is None:
         return 0
+    if line := outcome.describe_ended_programs():
+        display.print_status(line)
     if outcome.exit_code is None:
         display.print_status(f"the command did not finish: {outcome.failure}")
         return 1 if waits else 0

@@ -34,10 +34,11 @@ from econode.exec.remote import RemoteCommand
 from econode.exec.reporting import has_failed
 from econode.exec.routes import SHOW
 from econode.exec.streaming import RemoteStream
-from econode.folders.baseline import note_delivered, note_unfetched
+from econode.folders.baseline import load_baseline, note_delivered, note_unfetched
 from econode.folders.project import FileChanged
 from econode.formats.commands.messages import BATCH_BYTES, Done, Input, Interrupt, Order, Outcome
 from econode.formats.commands.queue_messages import Withdraw, Withdrawn
+from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.formats.commands.streams import MAIN_TERMINAL, Open
 from econode.machine.machine_size import count_cores
 from econode.pool.termination import start_thread
@@ -102,9 +103,15 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     if launch.chain:
         launch.chain.prepare(launch.packer.shipment)
     launch.packer.shipment.baseline.save(launch.packer.shipment.project.history, launch.job)
+    if order.idle_s:
+        from econode.folders.workspace_files import note_workspace
+
+        note_workspace(launch.packer.shipment, launch.job)
     command = RemoteCommand(seller)
     command.buy(order, cores, launch.options)
-    if not launch.options.is_detached:
+    takes_signals = launch.checker.get_abilities(bid.peer).takes_steps
+    launch.display.forward_signal = command.send_signal if takes_signals else None
+    if not (launch.options.is_detached or order.idle_s):
         launch.display.announce_attended(launch.link.job)
     return command, order
 
@@ -196,12 +203,13 @@ def _make_order(
         variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
     return launch.orders.make_order(
         seller,
-        options.argv,
+        WORKSPACE_ARGV if options.idle_s else options.argv,
         variables,
         manifests=(manifest,),
         included=included,
         borrows=_borrows(launch, seller.peer),
         follows=launch.chain is not None,
+        idle_s=options.idle_s,
         has_input=has_input,
         has_terminal=options.has_terminal,
         has_forwarded_ports=bool(options.ports),
@@ -378,6 +386,15 @@ def _attend_terminal(
     return outcome.result()
 
 
+def _prepare_interaction(launch: Launch, command: RemoteCommand, order: Order) -> None:
+    """A terminal or a workspace may make results without any logged output."""
+    if order.has_terminal or order.idle_s:
+        note_unfetched(launch.packer.shipment.project.history, launch.job)
+    if order.idle_s:  # only now is its seller final, and knows of it
+        command.poll(None)
+        launch.display.announce_attended(launch.link.job)
+
+
 def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
@@ -397,8 +414,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
         follow = partial(command.follow, write, partial(display.show_phase, seller.name))
-        if order.has_terminal:
-            note_unfetched(history, launch.job)
+        _prepare_interaction(launch, command, order)
         outcome = _attend_terminal(command, follow) if order.has_terminal else follow()
     except Problem as problem:
         if forwarder.interrupts:
@@ -420,7 +436,10 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     display.summary.exit_code = outcome.exit_code
     note_unfetched(history, launch.job)
     with returning.explain_delivery_errors(launch.job):
-        delivery = launch.make_delivery(seller, launch.packer.shipment.baseline)
+        baseline = launch.packer.shipment.baseline
+        if order.idle_s:  # its steps have moved the baseline
+            baseline = load_baseline(history, launch.job)
+        delivery = launch.make_delivery(seller, baseline)
         report = command.fetch(outcome, delivery, display)
     note_delivered(history, launch.job)
     ending = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"

@@ -8,6 +8,7 @@ from econode.client.caller import Caller
 from econode.exec import routes
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display
 from econode.exec.link import Link
+from econode.exec.summary import Summary
 from econode.problem import Problem
 
 
@@ -19,7 +20,7 @@ def open_link(open_caller: Callable[[], Caller], display: Display) -> Iterator[L
             yield link
         finally:
             if link.job:
-                _note_job(link)
+                note_job(link, display.summary)
 
 
 def perform(action: Callable[[Display], int], display: Display) -> int:
@@ -38,8 +39,7 @@ def perform(action: Callable[[Display], int], display: Display) -> int:
             display.reset_terminal()
 
 
-def _note_job(link: Link) -> None:
-    summary = link.display.summary
+def note_job(link: Link, summary: Summary) -> None:
     summary.job = link.job
     try:
         job = link.call(routes.SHOW, prefix=link.job)

@@ -51,12 +51,18 @@ class Delivery:
         self._results = HeldResults(project)
         self.report = Report()
         self._touched_markers: list[bytes] = []
+        self._settled: dict[bytes, Entry] = {}
         self._placer = Placer(self._tree, run.job, self.report)
         self._placed_topic = name_placed_topic(run.job, run.part)
 
-    def deliver(self, reported: Sequence[Entry], download: Download) -> None:
+    def deliver(
+        self, reported: Sequence[Entry], download: Download, settled: Collection[bytes] = ()
+    ) -> None:
+        """An earlier fetch has already dealt with the `settled` changes, in the same version."""
         placed = self._history.read(self._placed_topic)
-        changes = self._admit(self._add_undone(reported, placed))
+        changes = self._add_undone(reported, placed)
+        self._settled = {path: changes.pop(path) for path in settled}
+        changes = self._admit(changes)
         if not (changes or self._baseline.overlay):
             return
         changes = self._correct_times(changes)
@@ -219,7 +225,7 @@ class Delivery:
         carried = self._list_carried(changes)
         outcome = {path: held.entry for path, held in carried.items()} | changes
         sources = {path: self._results.locate(held) for path, held in carried.items()} | staged
-        judge = Judge(self._tree, self._run, outcome, placed)
+        judge = Judge(self._tree, self._run, self._settled | outcome, placed)
         incoming = {}
         for path, entry in sorted(outcome.items()):
             change = Incoming(entry, sources.get(path, b""), self._tree.read(path))

@@ -21,7 +21,7 @@ from pydantic import Field
 from econode import responses
 from econode.async_node import AsyncNode
 from econode.connection import Connection
-from econode.errors import Error
+from econode.errors import Error, NotRunning
 from econode.gateways.mcp_calls import Calls
 from econode.gateways.mcp_commands import WAIT_S, CommandTools, Wait
 from econode.gateways.mcp_memory import MemoryTools
@@ -239,8 +239,31 @@ class Tools:
             return Proof((await node.prove("result", task)).decode())
 
 
+_RESTART_SECONDS = 15.0
+"""With a tool's own wait, this stays below the one-minute timeout of MCP clients."""
+_RETRY_SECONDS = 0.2
+
+
 class _StrictServer(MCPServer):
-    """Refuses unknown arguments. The SDK drops them, so a misspelt one would get its default."""
+    """Refuses unknown arguments. The SDK drops them, so a misspelt one would get its default.
+
+    A call first waits for a node that has answered an earlier one, since that may be restarting.
+    """
+
+    connect: Callable[[], Connection]
+    _has_reached_node = False
+
+    async def _await_node(self) -> None:
+        with anyio.move_on_after(_RESTART_SECONDS):
+            while True:
+                try:
+                    async with self.connect():
+                        self._has_reached_node = True
+                        return
+                except Error as error:  # the tool itself reports it
+                    if not (isinstance(error, NotRunning) and self._has_reached_node):
+                        return
+                await anyio.sleep(_RETRY_SECONDS)
 
     async def call_tool(self, name: str, arguments: dict[str, Any], context: Any = None) -> Any:
         for tool in await self.list_tools():
@@ -250,6 +273,7 @@ class _StrictServer(MCPServer):
                     f"{name} takes {', '.join(known) or 'no arguments'}, got"
                     f" {', '.join(map(repr, unknown))}; nothing was done: correct the call"
                 )
+        await self._await_node()
         return await super().call_tool(name, arguments, context)
 
 
@@ -271,6 +295,7 @@ def make_server(
         log_level="ERROR",
         lifespan=commands.serve if commands else None,
     )
+    server.connect = connect
     tools = Tools(connect)
     read_only = ToolAnnotations(read_only_hint=True)
     destructive = ToolAnnotations(

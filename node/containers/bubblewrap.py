@@ -60,6 +60,11 @@ async def _read(descriptor: int) -> bytes:
     return os.read(descriptor, _READ_BYTES)
 
 
+def _open_process(pid: int) -> int:
+    """A descriptor that is readable once the process has ended."""
+    return call_libc("watch a process", "syscall", _PIDFD_OPEN, pid, 0)
+
+
 def _chown_streams(streams: Sequence[int]) -> None:
     """Give pipes and terminals to the container's user: only their owner can open /dev/stdout."""
     if owner := get_container_uid_gid():
@@ -90,8 +95,11 @@ class Bubblewrap:
             arguments_fd = _make_memory_file(os.fsencode("\0".join(options) + "\0"), inherited)
             descriptors = [*streams, self._info_fd, seccomp_fd, arguments_fd]  # these become 3 to 8
             self.shell_control: socket.socket | None = None
+            self.shell_output = ""
+            """How /proc names the output of the node's own shells in the container."""
             if spec.takes_shells:
                 ours, theirs = socket.socketpair()
+                self.shell_output = f"socket:[{os.fstat(theirs.fileno()).st_ino}]"
                 self.shell_control = cleanup.enter_context(ours)
                 descriptors.append(inherited.enter_context(theirs).fileno())
             self.programs: program_watch.ProgramWatch | None = None
@@ -139,15 +147,26 @@ class Bubblewrap:
         cause = " ".join(message.decode(errors="replace").split())
         raise RunFailed("crashed", f"the container did not start: {cause}")
 
-    def release(self) -> None:
-        """Let the waiting command start."""
+    def release(self, command_pid: int, cleanup: ExitStack) -> None:
+        """Let the waiting command start. `command_pid` is its id on the host.
+
+        bubblewrap would kill all processes the moment that the command exits. It is stopped until
+        `wait`, so that the node can first see which of them are left.
+        """
         assert self.process.stdin is not None
+        self._command_fd = _open_process(command_pid)
+        cleanup.callback(os.close, self._command_fd)
+        os.kill(self.process.pid, signal.SIGSTOP)
         self.process.stdin.write(b"\n")
 
+    async def wait_for_command(self) -> None:
+        await trio.lowlevel.wait_readable(self._command_fd)
+
     async def wait(self) -> int:
-        """Wait for the command's end, and return its exit code as a shell gives it."""
+        """Let the container end with its command. Returns the exit code as a shell gives it."""
         if self.process.returncode is None:
-            descriptor = call_libc("watch a process", "syscall", _PIDFD_OPEN, self.process.pid, 0)
+            os.kill(self.process.pid, signal.SIGCONT)
+            descriptor = _open_process(self.process.pid)
             try:
                 await trio.lowlevel.wait_readable(descriptor)
             finally:

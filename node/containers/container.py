@@ -23,6 +23,7 @@ from node.containers.processes import Processes
 from node.containers.script import PROXY_PORT
 from node.containers.shells import Shells
 from node.containers.spec import Spec
+from node.containers.steps import Steps
 from node.containers.usage import Usage
 from node.machine.held_time import HeldTime
 from node.machine.priority import Priority, apply_priority
@@ -33,6 +34,7 @@ from node.work.throttle import pin_threads
 START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
 _DISK_POLL_S = 1.0
+_LINGER_S = 0.5
 _FIRST_PAUSE_S = 0.001
 _POLL_SHARE = 0.003
 """The share of a core that polls may take."""
@@ -74,6 +76,9 @@ class Container:
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
         self.ports = Ports(processes, PROXY_PORT if spec.has_network else None)
         self.shells: Shells | None = None
+        self.steps: Steps | None = None
+        self.ended_programs: list[str] = []
+        """The names of the processes that still ran when the command had exited."""
         self._usage = Usage(spec, processes)
         self._threads = trio.CapacityLimiter(2)  # the node's other work must not delay a poll
         self._is_frozen = self._has_ended = False
@@ -140,10 +145,7 @@ class Container:
         if self._has_ended or (self._is_frozen and number == signal.SIGCONT):
             return
         with suppress(*PROCESS_GONE_ERRORS):
-            group = self._processes.read(_COMMAND_PID).group
-            for process in list(self._processes.list_all()):
-                if process.group == group and process.pid != _INIT_PID:
-                    self._processes.send_signal(process.pid, number)
+            self._processes.signal_group(_COMMAND_PID, number)
 
     async def wait(self, read_clock_s: Callable[[], float]) -> int:
         """Return the command's exit code as a shell gives it, or raise RunFailed at a limit.
@@ -156,6 +158,8 @@ class Container:
             nursery.start_soon(self._kill_on_failure, watch)
             for service in self.services:
                 nursery.start_soon(self._kill_on_failure, service)
+            await self._bubblewrap.wait_for_command()
+            await self._note_remaining()
             code = await self._bubblewrap.wait()
             nursery.cancel_scope.cancel()
         await self.end()
@@ -171,6 +175,18 @@ class Container:
             )
             raise RunFailed("crashed", detail)
         return code
+
+    async def _note_remaining(self) -> None:
+        """Helpers such as `tee` or a pool's workers get a moment to end by themselves."""
+
+        def have_all_ended() -> bool:
+            self.ended_programs = []
+            with suppress(*PROCESS_GONE_ERRORS):
+                self.ended_programs = self._processes.list_names(self._bubblewrap.shell_output)
+            return not self.ended_programs
+
+        with trio.move_on_after(_LINGER_S):
+            await _poll_until(have_all_ended)
 
     def has_seen_memory_kill(self) -> bool:
         """Whether the kernel has killed a process since the start. It does not say whose."""
@@ -255,16 +271,16 @@ def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layou
     return layout, DiskQuota(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
-def _set_priority(priority: Priority, init_pid: int) -> None:
+def _set_priority(priority: Priority, init_pid: int) -> int:
     """Apply the priority to the waiting command, the only other process in `init_pid`'s session.
 
-    Doing so this late keeps a busy machine from delaying the container's start.
+    Doing so this late keeps a busy machine from delaying the container's start. Returns its id.
     """
     for pid in map(int, filter(str.isdigit, reversed(os.listdir("/proc")))):
         with suppress(ProcessLookupError):
             if pid != init_pid and os.getsid(pid) == init_pid:
                 apply_priority(priority, pid)
-                return
+                return pid
     raise RunFailed("crashed", "the container did not start: its command's process is missing")
 
 
@@ -296,16 +312,18 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     stack.push_async_callback(container.end)
     # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
     await _poll_until(lambda: processes.read(_INIT_PID).state == b"S")
-    await trio.to_thread.run_sync(_set_priority, spec.priority._replace(cpus=cpus), init_pid)
+    priority = spec.priority._replace(cpus=cpus)
+    command_pid = await trio.to_thread.run_sync(_set_priority, priority, init_pid)
     if spec.has_network:
         listener = await stack.enter_async_context(await proxy.listen_inside(processes))
         container.services.append(partial(proxy.serve, listener, spec.list_own_hosts))
     if bubblewrap.shell_control is not None:
         container.shells = Shells(spec, bubblewrap.shell_control, processes, cleanup)
+        container.steps = Steps(spec, container.shells, processes)
         container.services.append(container.shells.watch)
     if layout.unshielded:
         container.services.append(partial(granted_folders.watch, layout.unshielded))
-    bubblewrap.release()
+    bubblewrap.release(command_pid, cleanup)
     return container
 
 

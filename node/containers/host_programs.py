@@ -19,6 +19,9 @@ _FOLDER = "/run/container/host"
 SHELL = "/bin/sh"
 ENV = "/usr/bin/env"
 NICE = "/usr/bin/nice"
+COPY = "/bin/cp"
+REMOVE = "/bin/rm"
+REMOVE_FOLDER = "/bin/rmdir"
 _LIBRARY = re.compile(r"(?m)^\s*(?:(\S+) => )?(/\S+) \(0x")
 """Matches a line of `ldd`: `libc.so.6 => /lib/libc.so.6 (0x7f00)`, or the loader's path alone."""
 _DRIVER_LIBRARY = re.compile(
@@ -46,8 +49,10 @@ def _read_output(*command: str) -> str:
 
 @cache
 def list_start_files() -> tuple[Mount, ...]:
-    """The programs of the start script, with their libraries. Blocks; raises RunFailed."""
-    programs = list(filter(has_program, (SHELL, ENV, NICE, find_setsid())))
+    """The programs that the node's scripts use, with their libraries. Blocks; raises RunFailed."""
+    programs = list(
+        filter(has_program, (SHELL, ENV, NICE, COPY, REMOVE, REMOVE_FOLDER, find_setsid()))
+    )
     paths = {os.path.basename(program): program for program in programs}
     for program in programs:
         for name, path in _LIBRARY.findall(_read_output("ldd", program)):
@@ -56,7 +61,7 @@ def list_start_files() -> tuple[Mount, ...]:
 
 
 def name_program(spec: Spec, program: str) -> list[str]:
-    """The words that start one of the start script's programs in a container."""
+    """The words that start one of those programs in a container."""
     if spec.image is None:
         return [program]
     inside = f"{_FOLDER}/{os.path.basename(program)}"

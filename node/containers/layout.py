@@ -22,7 +22,7 @@ from node.containers.cores import render_cpu_files
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
 from node.containers.script import USER, render_start_script
-from node.containers.spec import START_SCRIPT, Mount, Spec, get_container_uid_gid
+from node.containers.spec import START_SCRIPT, STEPS_FOLDER, Mount, Spec, get_container_uid_gid
 
 MOUNTS_MAX = 512
 USER_ID = 1_000
@@ -71,11 +71,15 @@ class Layout:
         _check(spec)
         hidden = self._add_host_system() if spec.image is None else self._add_image(spec.image)
         self._add_kernel_files(hidden)
-        texts = {START_SCRIPT: render_start_script(spec), **render_cpu_files(spec.cores, cpus)}
-        for target, text in texts.items():
+        contents = {x: text.encode() for x, text in render_cpu_files(spec.cores, cpus).items()}
+        for target, content in {START_SCRIPT: render_start_script(spec), **contents}.items():
             source = spec.scratch / os.path.basename(target)
-            _write(source, text)
+            _write(source, content)
             self._bind("--ro-bind", Mount(source, target))
+        if spec.takes_shells:
+            (steps := spec.scratch / "steps").mkdir()
+            steps.chmod(0o755)
+            self._bind("--ro-bind", Mount(steps, STEPS_FOLDER))
         self._add_folders(hidden, cleanup)
         # These are in memory, and nothing would count what is written there.
         for folder in ("/", "/dev", *hidden):
@@ -111,7 +115,7 @@ class Layout:
         spec = self._spec
         own_files = [Mount(spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
         for file in own_files:
-            _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, ""))
+            _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, "").encode())
         points = {x.target: x.source.is_dir() for x in (*own_files, *spec.caches, *spec.mounts)}
         points |= dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
         self.options += image_mounts.list_options(image, self.stage(image), points)
@@ -137,7 +141,7 @@ class Layout:
         folder.mkdir()
         chown_to_container(folder)
         for name, text in _GENERATED_ETC_FILES.items():
-            _write(folder / name, text)
+            _write(folder / name, text.encode())
         (folder / "mtab").symlink_to("/proc/self/mounts")
         self._bind("--bind", Mount(folder, "/etc"))
         for path in _list_host_etc_entries():
@@ -188,8 +192,8 @@ class Layout:
             self._bind("--ro-bind", mount)
 
 
-def _write(path: Path, text: str) -> None:
-    path.write_bytes(text.encode(errors="surrogateescape"))
+def _write(path: Path, content: bytes) -> None:
+    path.write_bytes(content)
     path.chmod(0o644)
 
 

@@ -15,6 +15,7 @@ from node.machine.process_accounting import (
 )
 from node.native import pidfd
 
+_INIT_PID = 1
 _SHARED_MEMORY = (b"/memfd:", b"/dev/zero ", b"[anon_shmem:")
 
 
@@ -101,6 +102,27 @@ class Processes:
                 _send_signal(descriptor, number)
             finally:
                 os.close(descriptor)
+
+    def signal_group(self, member: int, number: int, spared: int = _INIT_PID) -> None:
+        """Signal the process group of a `member`. Raises OSError if that is gone."""
+        group = self.read(member).group
+        for process in list(self.list_all()):
+            if process.group == group and process.pid not in (_INIT_PID, spared):
+                self.send_signal(process.pid, number)
+
+    def list_names(self, spared_output: str) -> list[str]:
+        """The programs that still run, except those whose output is this link of /proc."""
+        names = []
+        for process in self.list_all():
+            if process.pid == _INIT_PID or process.state == b"Z":
+                continue
+            with suppress(OSError):  # it has closed its output, or hides its descriptors
+                if os.readlink(f"{process.folder}/fd/1") == spared_output:
+                    continue
+            with suppress(*PROCESS_GONE_ERRORS):
+                name = read_proc_file(f"{self._proc}/{process.pid}/comm")
+                names.append(name.decode(errors="replace").strip())
+        return names
 
     def kill(self) -> None:
         """Kill process 1, upon which the kernel kills all others."""

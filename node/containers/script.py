@@ -5,6 +5,7 @@ The buyer's arguments and variables are only in this script, so they cannot affe
 
 import re
 import shlex
+from collections.abc import Mapping, Sequence
 
 from econode.formats.commands.container_paths import HOME
 from econode.selling.calling import RunFailed
@@ -21,6 +22,7 @@ so a program that lowers it still controls them.
 _PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY")
 _EXPORTABLE = re.compile(r"(?!(E?UID|PPID|OPTIND|SHELLOPTS|BASH\w*)$)[A-Za-z_]\w*", re.ASCII)
 """Matches the names a shell can export: identifiers, except its own such as UID or BASH_ENV."""
+_TO_NODE = "<&9 >&9 2>/dev/null 9<&-"
 _SPARE_PROCESSES = 16
 """The kernel permits so many processes beyond the limit, so that the node sees it exceeded."""
 
@@ -43,10 +45,8 @@ def _list_variables(spec: Spec) -> dict[str, str]:
     return variables
 
 
-def render_start_script(spec: Spec) -> str:
+def render_start_script(spec: Spec) -> bytes:
     """The script. It prints a line, awaits one, and takes descriptors 3 to 5 as its streams."""
-    if not spec.argv or spec.argv[0].startswith("-"):
-        raise RunFailed("crashed", f"expected a program's name, got {list(spec.argv[:1])}")
     processes = spec.limits.processes_max + _SPARE_PROCESSES
     lines = [
         "if ulimit -u >/dev/null 2>&1; then set -- -u; else set -- -p; fi",  # dash has -p
@@ -59,8 +59,28 @@ def render_start_script(spec: Spec) -> str:
         lines.append(f"umask {spec.umask:03o}")
     if spec.working_folder:
         lines.append(f"cd {shlex.quote(f'{spec.path}/{spec.working_folder}')} || exit")
+    setsid = name_program(spec, find_setsid())
+    idle_shell = [*name_program(spec, SHELL), "-s"]  # see `shells`
+    argv = idle_shell if spec.is_workspace else spec.argv
+    launcher = [*setsid, "-c", "--"] if spec.has_terminal else []
+    *exports, last = render_exec(spec, argv, _list_variables(spec), launcher)
+    lines += exports
+    if spec.is_workspace:
+        lines.append(f"exec {_TO_NODE}")
+    elif spec.takes_shells:
+        lines += [f"{shlex.join([*setsid, '-f', *idle_shell])} {_TO_NODE}", "exec 9<&-"]
+    return encode_script([*lines, last])
+
+
+def render_exec(
+    spec: Spec, argv: Sequence[str], variables: Mapping[str, str], launcher: Sequence[str] = ()
+) -> list[str]:
+    """The lines that export the variables, and last the one that starts the command."""
+    if not argv or argv[0].startswith("-"):
+        raise RunFailed("crashed", f"expected a program's name, got {list(argv[:1])}")
+    lines = []
     unexportable = []
-    for name, value in _list_variables(spec).items():
+    for name, value in variables.items():
         if not name or "=" in name:
             raise RunFailed("crashed", f"expected a variable's name without =, got {name[:80]!r}")
         if _EXPORTABLE.fullmatch(name):
@@ -68,17 +88,14 @@ def render_start_script(spec: Spec) -> str:
         else:  # only these go through `env`, whose arguments all of the host's users can read
             unexportable.append(f"{name}={value}")
     prefix = [*name_program(spec, ENV), "--", *unexportable] if unexportable else []
-    if unexportable and "=" in spec.argv[0]:  # `env` would take the program for a variable
+    if unexportable and "=" in argv[0]:  # `env` would take the program for a variable
         prefix += [*name_program(spec, NICE), "-n", "0"]
-    setsid = name_program(spec, find_setsid())
-    if spec.takes_shells:  # see `shells`
-        idle_shell = shlex.join([*setsid, "-f", *name_program(spec, SHELL), "-s"])
-        lines += [f"{idle_shell} <&9 >&9 2>/dev/null 9<&-", "exec 9<&-"]
-    if spec.has_terminal:
-        prefix = [*setsid, "-c", "--", *prefix]
-    lines.append(f"exec {shlex.join([*prefix, *spec.argv])}\n")
-    script = "\n".join(lines)
+    return [*lines, f"exec {shlex.join([*launcher, *prefix, *argv])}"]
+
+
+def encode_script(lines: Sequence[str]) -> bytes:
+    script = "\n".join(lines) + "\n"
     # Refuse NUL, and the surrogates that `surrogateescape` cannot encode.
     if re.search("[\0\ud800-\udc7f\udd00-\udfff]", script):
         raise RunFailed("crashed", "expected text in arguments and variables, got other bytes")
-    return script
+    return script.encode(errors="surrogateescape")

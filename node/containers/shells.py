@@ -1,4 +1,4 @@
-"""Starts further commands in a running container, each on a terminal of its own.
+"""Starts further commands in a running container: on terminals, or as the scripts of `steps`.
 
 Nothing enters the container from outside. Its start script leaves an idle shell there, which reads
 lines from the node. So a new command has the same namespaces, filter and limits as the first one.
@@ -28,7 +28,9 @@ _UNLOCK, _GET_NUMBER, _OPEN_PEER = 0x40045431, 0x80045430, 0x5441  # TIOCSPTLCK,
 _OPEN_FLAGS = os.O_RDWR | os.O_NOCTTY | os.O_CLOEXEC
 _INPUT_FLAGS, _OUTPUT_FLAGS, _LOCAL_FLAGS = 0, 1, 3
 _KILLED = 137
-_READ_PAUSE_SECONDS = 0.02
+_READ_PAUSE_SECONDS = 0.002
+_ANSWER = re.compile(rb"([ps]?\d{1,12}) (\d{1,9})\n")
+"""A terminal's number and its exit code. Scripts report `pN PROCESS`, and then `sN CODE`."""
 _USUAL_SHELL = ("/bin/sh", "-c", "command -v bash >/dev/null && exec bash; exec sh")
 
 
@@ -53,11 +55,37 @@ class Shells:
         self._terminals = processes.open_of_init("root/dev/pts")
         cleanup.callback(os.close, self._terminals)
         self._running: dict[int, Shell] = {}
+        self._awaited: dict[bytes, Callable[[int], None]] = {}
         self._is_over = False
 
-    def start(self, argv: Sequence[str], size: tuple[int, int] | None) -> Shell:
+    @property
+    def has_terminals(self) -> bool:
+        return bool(self._running)
+
+    def close(self) -> None:
+        """Let the idle shell exit. A workspace ends with it."""
+        with suppress(OSError):
+            self._control.shutdown(socket.SHUT_WR)
+
+    def _require_shell(self) -> None:
         if self._is_over:
             raise OSError(0, "the command has ended the process that starts its shells")
+
+    def start_script(
+        self,
+        words: Sequence[str],
+        name: str,
+        on_start: Callable[[int], None],
+        on_exit: Callable[[int], None],
+    ) -> None:
+        """Start a script that reports under the number `name`, in a session of its own."""
+        self._require_shell()
+        command = shlex.join([*name_program(self._spec, find_setsid()), "-f", *words])
+        self._control.sendall(f"{command} </dev/null || echo s{name} 126\n".encode())
+        self._awaited |= {f"p{name}".encode(): on_start, f"s{name}".encode(): on_exit}
+
+    def start(self, argv: Sequence[str], size: tuple[int, int] | None) -> Shell:
+        self._require_shell()
         if len(self._running) >= SHELLS_MAX:
             raise OSError(0, f"a command can have at most {SHELLS_MAX} shells")
         with ExitStack() as undo:
@@ -86,13 +114,18 @@ class Shells:
             self._is_over = True
             for number in list(self._running):
                 self._end(number, _KILLED)
+            for name in [name for name in self._awaited if name.startswith(b"s")]:
+                self._awaited.pop(name)(_KILLED)
         await trio.sleep_forever()
 
     async def _read_exit_codes(self) -> bool:
         await trio.lowlevel.wait_readable(self._control)
         data = self._control.recv(4_096)
-        for number, exit_code in re.findall(rb"(\d{1,7}) (\d{1,3})\n", data):
-            self._end(int(number), int(exit_code) % 256)
+        for name, value in _ANSWER.findall(data):
+            if name.isdigit():
+                self._end(int(name), int(value) % 256)
+            elif callback := self._awaited.pop(name, None):
+                callback(int(value))
         return bool(data)
 
     def _end(self, number: int, exit_code: int) -> None:

@@ -13,6 +13,7 @@ from node.work.limits import Limits
 
 SYSTEM_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 START_SCRIPT = "/run/container/start"
+STEPS_FOLDER = "/run/container/steps"
 ListHosts = Callable[[], Collection[str]]
 
 
@@ -81,6 +82,8 @@ class Spec:
     has_terminal: bool = False
     """Whether the command's input is a terminal that it controls."""
     takes_shells: bool = False
+    is_workspace: bool = False
+    """Whether the idle shell of a container that `takes_shells` runs in place of `argv`."""
     watched_environment: Sequence[Mount] | None = None
     """If set, the container notes the programs that it uses of the system, and of these mounts."""
     is_pinned: bool = True

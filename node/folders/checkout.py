@@ -6,7 +6,9 @@ hostile: nothing here follows a link.
 
 import os
 import stat
+import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from itertools import chain
 from pathlib import Path
 
@@ -24,6 +26,8 @@ from node.problem import Problem
 Entries = Mapping[bytes, Entry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 _BYTES_PER_ENTRY = 4_096
+_SETTLED_NS = 2_000_000_000
+"""A file that has changed within this time could change again and keep its stamp."""
 
 
 def check_tree(entries: Entries) -> None:
@@ -38,6 +42,16 @@ def check_tree(entries: Entries) -> None:
 def read_chunks(read: ReadChunks, entries: Collection[Entry]) -> Iterator[bytes]:
     keys = chain.from_iterable(manifest.split_keys(entry.recipe) for entry in entries)
     return chain.from_iterable(map(read, chunking.batch_keys(keys)))
+
+
+@dataclass
+class _Collected:
+    """What earlier collections of a running command have stored, so that it is not read again."""
+
+    deletions: int = -1
+    """The store's count at that time."""
+    files: dict[bytes, tuple[Stamp, Entry]] = field(default_factory=dict)
+    recipe: bytes = b""
 
 
 class Checkout:
@@ -56,6 +70,7 @@ class Checkout:
         self.size = 0
         self.skipped = 0
         """The number of paths that the last `collect` has left out, as too long or too many."""
+        self._collected = _Collected()
 
     def count_missing_bytes(self, wanted: Entries) -> int:
         new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]
@@ -118,14 +133,26 @@ class Checkout:
             os.unlink(target)
 
     def collect(
-        self, base: Entries, mounted: Collection[bytes], bytes_max: int, is_over: bool
+        self,
+        base: Entries,
+        mounted: Collection[bytes],
+        bytes_max: int,
+        is_over: bool,
+        skips_environments: bool = False,
     ) -> bytes:
         """Store what differs from `base`, and return the recipe of that manifest.
 
         At most `bytes_max` are read. Unless the command `is_over`, the folder is left untouched.
+        With `skips_environments`, a new folder of installed packages is no change.
         """
         walk = _Walk(self._store, self._entries, self._stamps, mounted, bytes_max, is_over)
+        if skips_environments:
+            walk.given = base
         with self._store.suspend_eviction():
+            # A write through a mapping may keep a file's stamp, so the last collection reads all.
+            if is_over or self._collected.deletions != self._store.deletions:
+                self._collected = _Collected(self._store.deletions)
+            walk.earlier = self._collected.files
             walk.visit_folder(None, self._prefix[:-1], b"")
             mount_parents = {parent for path in mounted for parent in manifest.list_parents(path)}
             changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
@@ -133,12 +160,15 @@ class Checkout:
             deleted = base.keys() - walk.entries.keys() - set(mounted)
             changes += [Entry(path, Kind.DELETED) for path in deleted]
             recipe, chunks = chunking.cut_bytes(manifest.encode_manifest(changes))
-            self._store.put(walk.unstored_chunks | chunks)
-            if changes:
+            if walk.unstored_chunks or recipe != self._collected.recipe:
+                self._store.put(walk.unstored_chunks | chunks)
+            if changes and recipe != self._collected.recipe:
                 self._store.note_use(recipe)
                 self._store.sync()
+            self._collected = _Collected(self._collected.deletions, walk.settled, recipe)
         self.skipped = walk.skipped
         if is_over:
+            self._collected = _Collected()
             self._entries = walk.entries
             self._stamps = walk.stamps
             for path in walk.to_remove:
@@ -172,6 +202,11 @@ class _Walk:
         self.skipped = 0
         self.unstored_chunks: dict[bytes, bytes] = {}
         self._unstored_bytes = 0
+        self.earlier: dict[bytes, tuple[Stamp, Entry]] = {}
+        self.settled: dict[bytes, tuple[Stamp, Entry]] = {}
+        """The files that the last pass has read, and those that the next one need not read."""
+        self.given: Entries | None = None
+        """If set, folders of installed packages count only if they are among these."""
 
     def visit_folder(self, parent: int | None, name: bytes, prefix: bytes) -> None:
         if self._has_command_ended:  # no process is left that could put a link here
@@ -189,7 +224,10 @@ class _Walk:
         if self._known_stamps.get(path) == stamp:
             self.entries[path] = self._known[path]
             self.stamps[path] = stamp
-        elif path in self._mounted or (name in CACHE_FOLDERS and path not in self._known):
+        elif path in self.earlier and self.earlier[path][0] == stamp:
+            self.settled[path] = self.earlier[path]
+            self.entries[path] = self.earlier[path][1]
+        elif self._is_no_result(folder, name, path):
             self.to_remove.append(path)
         elif len(self.entries) >= manifest.ENTRIES_MAX or not manifest.is_valid_path(path):
             self.to_remove.append(path)
@@ -203,6 +241,16 @@ class _Walk:
             self._visit_file(folder, name, path, status)
         else:
             self.to_remove.append(path)
+
+    def _is_no_result(self, folder: int, name: bytes, path: bytes) -> bool:
+        if path in self._mounted or (name in CACHE_FOLDERS and path not in self._known):
+            return True
+        if self.given is None or path in self.given:
+            return False
+        is_folder = stat.S_ISDIR(os.lstat(name, dir_fd=folder).st_mode)
+        marks = (name + b"/" + mark for mark in (b"pyvenv.cfg", b"conda-meta"))
+        has_mark = (os.access(x, os.F_OK, dir_fd=folder, follow_symlinks=False) for x in marks)
+        return is_folder and (name == b"node_modules" or any(has_mark))
 
     def _visit_file(self, folder: int, name: bytes, path: bytes, status: os.stat_result) -> None:
         self._bytes_left -= status.st_size
@@ -221,6 +269,8 @@ class _Walk:
         modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
         self.entries[path] = Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, modified_ns)
         self.stamps[path] = make_stamp(status)
+        if time.time_ns() > status.st_ctime_ns + _SETTLED_NS:
+            self.settled[path] = self.stamps[path], self.entries[path]
 
     def _add_chunk(self, chunk: bytes) -> bytes:
         key = manifest.make_key(chunk)

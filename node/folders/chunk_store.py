@@ -42,6 +42,8 @@ class ChunkStore:
         self._lock = threading.RLock()
         self._db: sqlite3.Connection | None = None
         self._eviction_suspensions = 0
+        self.deletions = 0
+        """Grows whenever chunks may have gone."""
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -98,6 +100,7 @@ class ChunkStore:
 
     def _delete(self, keys: Iterable[bytes]) -> None:
         with self._transaction() as db:
+            self.deletions += 1
             db.executemany("DELETE FROM chunks WHERE key = ?", ((key,) for key in keys))
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:

@@ -14,6 +14,7 @@ from node.problem import Problem
 
 _FILES = 500
 _EDITS_PER_ROUND = 9
+_STEPS_PER_ROUND = 50
 _KEYS_PER_ROUND = 30
 _KEY_PAUSE_SECONDS = 0.05
 _FIRST_PORT = 6006
@@ -46,6 +47,19 @@ def compare_edits(
     for number, way in enumerate([*ways] * rounds * _EDITS_PER_ROUND):
         seconds[way].append(_time_edit(way, project, number))
     _record(recorder, f"an edit to its result, {line}", "s", seconds)
+    steps = {way: _time_steps(way, project, rounds * _STEPS_PER_ROUND) for way in ways}
+    _record(recorder, f"a trivial step, {line}", "ms", steps)
+
+
+def _time_steps(way: Way, project: Path, count: int) -> list[float]:
+    milliseconds = []
+    with way.open_steps(project) as run_step:
+        run_step()  # the first one waits for the container
+        for _ in range(count):
+            began_s = time.monotonic()
+            run_step()
+            milliseconds.append(1_000 * (time.monotonic() - began_s))
+    return milliseconds
 
 
 def compare_streams(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:

@@ -8,13 +8,16 @@ import sys
 import tempfile
 import time
 import venv
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import patch
 
 from devnet.bench.jobs.night import ANN, BOB, Night
 from devnet.bench.jobs.sites import Routers, open_routers
+from econode.workspace import Workspace
 from node.problem import Problem
 
 _SSH_PORT = 2222
@@ -53,6 +56,12 @@ class Exec:
     def list_port_options(self, port: int) -> list[str]:
         return ["--port", str(port)]
 
+    @contextmanager
+    def open_steps(self, project: Path) -> Iterator[Callable[[], object]]:
+        """Yield a function that runs `true` in a workspace."""
+        with patch.dict(os.environ, self._variables), Workspace(cwd=project, yes=True) as space:
+            yield partial(space.run, ["true"], check=True, capture_output=True)
+
 
 class Ssh:
     """Does what `Exec` does, by rsync and ssh over one shared connection."""
@@ -79,6 +88,11 @@ class Ssh:
 
     def list_port_options(self, port: int) -> list[str]:
         return ["-L", f"127.0.0.1:{port}:127.0.0.1:{port}"]
+
+    @contextmanager
+    def open_steps(self, project: Path) -> Iterator[Callable[[], object]]:
+        """Yield a function that runs `true` by ssh alone, which sends and fetches no file."""
+        yield partial(_run, [*self._command, self._host, "true"])
 
 
 Way = Exec | Ssh

@@ -34,6 +34,7 @@ from econode.formats.commands.queue_messages import (
 )
 from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.states import RunState
+from econode.formats.commands.steps import StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
 from econode.formats.compression import expand, read_plain_size
 from econode.problem import InvalidSchema
@@ -141,6 +142,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """A folder of the `included` manifest, which takes the place of the seller's system."""
     entry_point: tuple[bytes, ...] = ()
     """The words that precede `argv`, also that of a member. Both from revision 5 on."""
+    idle_s: _Count = 0
+    """If set, the run is a workspace: it only takes steps, and ends after so long without one."""
 
     @property
     def is_whole_job(self) -> bool:
@@ -197,6 +200,12 @@ class Outcome(msgspec.Struct, frozen=True):
     """From revision 4 on, the responses about one run have these three. The memory is its peak."""
     conditions: Conditions | None = None
     """Those of a run that `is_checked`."""
+    ended_programs: _Names = ()
+    """The names of the processes that the seller has ended, since the command had exited."""
+
+    def describe_ended_programs(self) -> str:
+        names = ", ".join(name.decode(errors="replace") for name in self.ended_programs)
+        return names and f"these processes still ran at the command's end, and were ended: {names}"
 
     @property
     def is_machines_failure(self) -> bool:
@@ -392,6 +401,7 @@ Request = (
     | SetPause
     | Follow
     | StreamRequest
+    | StepRequest
 )
 Response = (
     Lacking
@@ -406,6 +416,7 @@ Response = (
     | Surveyed
     | Following
     | Segment
+    | StepProgress
 )
 
 

@@ -54,6 +54,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The seller puts an order's `programs` on the PATH. Since 0.6.0."""
     runs_images: bool
     """The seller obeys an order's `image` and `entry_point`. Since 0.6.0."""
+    takes_steps: bool
+    """The seller takes steps and signals, and obeys an order's `idle_s`. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -74,6 +76,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             states_conditions=revision >= _REVISION_OF_CHAINS,
             extends_path=revision >= _REVISION_OF_IMAGES,
             runs_images=revision >= _REVISION_OF_IMAGES,
+            takes_steps=revision >= _REVISION_OF_IMAGES,
         )
 
 
@@ -90,6 +93,8 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The buyer sets an order's `gpus` to 0, unless it has told its user of a GPU. Since 0.5.0."""
     heeds_pauses: bool
     """The buyer takes the inputs of a paused array elsewhere. Since 0.6.0."""
+    names_ended_programs: bool
+    """The buyer tells its user of a single command's `ended_programs`. Since 0.6.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -99,4 +104,5 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             opens_streams=revision >= _REVISION_OF_QUEUE,
             declines_gpus=revision >= _REVISION_OF_QUEUE,
             heeds_pauses=revision >= _REVISION_OF_CHAINS,
+            names_ended_programs=revision >= _REVISION_OF_IMAGES,
         )

@@ -3,12 +3,14 @@
 import gzip
 import io
 import os
+import tarfile
 from subprocess import PIPE
 
 import pytest
 
 from econode import commands
 from econode.exec import routes
+from econode.exec.doors import Door, rename_options
 from econode.formats.commands.manifest import split_keys
 from econode.formats.commands.messages import LOG_HEAD
 from econode.gateways.mcp_command_results import KEPT_CHARS_MAX, Transcript
@@ -16,6 +18,7 @@ from node.features.pooling.exec.archives import UploadedFolder
 from node.features.pooling.exec.results import decode_log
 from node.problem import Problem
 from node.routes.table import find_route
+from tests.containers.images import make_layer
 from tests.features.exec.trips import shell
 
 
@@ -72,6 +75,35 @@ def test_no_name_leaves_the_folder(archive, name):
         UploadedFolder(io.BytesIO(archive), {name: ""})
 
 
+def test_an_archive_of_macos_or_with_an_empty_top_name_reads_like_a_clean_one():
+    members = [("", {"type": tarfile.DIRTYPE}), ("a", b"1"), ("._a", b"\0\5\x16\7x"), ("._b", b"2")]
+    folder = UploadedFolder(io.BytesIO(make_layer(*members)), {})
+    assert [entry.path for entry in folder.entries] == [b"._b", b"a"]
+
+
+def test_a_sparse_file_names_its_remedy(tmp_path):
+    shell(tmp_path, "truncate -s 1M a; tar --sparse -cf t a")
+    with pytest.raises(Problem, match="sparse") as raised:
+        UploadedFolder(io.BytesIO((tmp_path / "t").read_bytes()), {})
+    assert "without --sparse" in raised.value.remedy
+
+
+@pytest.mark.parametrize(
+    ("text", "door", "renamed"),
+    [
+        ("--with make brings it", Door.PYTHON, "tools=['make'] brings it"),
+        ("--with make brings it", Door.HTTP, '"tools": ["make"] brings it'),
+        ("--include 'a b' --root ..", Door.PYTHON, "include=['a b'] root='..'"),
+        ("--include data sends it", Door.MCP, "the owner's `econode exec --include data` sends it"),
+        ("lower --time", Door.HTTP, "lower `time_limit_s`"),
+        ("--yes agrees; --on names one", Door.PYTHON, "yes=True agrees; `on` names one"),
+        ("`econode peers --grant x --gpus`", Door.PYTHON, "`econode peers --grant x --gpus`"),
+    ],
+)
+def test_a_message_uses_the_names_of_its_door(text, door, renamed):
+    assert rename_options(text, door) == renamed
+
+
 def test_a_cut_or_compressed_archive_is_refused(archive):
     for data in (archive[:512], archive[:99_999], gzip.compress(archive), b""):
         with pytest.raises(Problem, match="uncompressed tar"):
@@ -80,8 +112,8 @@ def test_a_cut_or_compressed_archive_is_refused(archive):
 
 def test_a_page_of_output_ends_between_characters():
     log = b"".join(LOG_HEAD.pack(1, 1) + bytes([byte]) for byte in "aé".encode())
-    first, size = decode_log(log[:12], is_last=False)
-    second, _ = decode_log(log[size:], is_last=True)
+    first, unfinished = decode_log(log[:12], {}, is_last=False)
+    second, _ = decode_log(log[12:], unfinished, is_last=True)
     assert [piece.text for piece in first + second] == ["a", "é"]
 
 

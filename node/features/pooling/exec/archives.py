@@ -20,6 +20,7 @@ from identity.errors import InvalidBytes
 from node.problem import Problem
 
 _READ_BYTES_MAX = 4 << 20
+_APPLE_DOUBLE = b"\0\x05\x16\x07"
 _NS = 1_000_000_000
 _SECONDS_MAX = 1 << 32
 
@@ -41,7 +42,9 @@ class _BoundedReads:
 class UploadedFolder:
     """The entries of an archive and of texts, with their chunks. Raises Problem."""
 
-    def __init__(self, archive: BinaryIO | None, texts: Mapping[str, str]) -> None:
+    def __init__(
+        self, archive: BinaryIO | None, texts: Mapping[str, str], deleted: Iterable[str] = ()
+    ) -> None:
         self._entries: dict[bytes, Entry] = {}
         self._locations: dict[bytes, tuple[BinaryIO, int]] = {}
         if archive is not None:
@@ -57,6 +60,8 @@ class UploadedFolder:
                 detail = f"expected an uncompressed tar archive: {error}"
                 remedy = "make it by `tar -cf`, without -z"
                 raise Problem("invalid-request", detail, where="archive", remedy=remedy) from None
+        for path in map(_read_path, deleted):
+            self._entries.setdefault(path, Entry(path, Kind.DELETED))
         for name, text in texts.items():
             content = text.encode()
             recipe = self._add_content(io.BytesIO(content), 0, len(content))
@@ -74,7 +79,8 @@ class UploadedFolder:
             for count, member in enumerate(members, 1):
                 if max(count, len(self._entries)) > manifest.ENTRIES_MAX or member.size < 0:
                     raise ValueError("it has too many entries, or a negative size")
-                if not (member.isdir() and member.name == "."):
+                is_top = member.isdir() and member.name in ("", ".")
+                if not (is_top or _is_apple_double(archive, member)):
                     self._add(self._make_entry(archive, member))
             archive.seek(members.offset)
         # `tarfile` takes a damaged header for the archive's end.
@@ -89,9 +95,13 @@ class UploadedFolder:
             return Entry(path, Kind.LINK, os.fsencode(member.linkname))
         if member.islnk() and (original := self._entries.get(_read_path(member.linkname))):
             return replace(original, path=path)
-        if not member.isreg() or member.issparse():
+        if member.issparse():
+            detail = f"expected a plain file at {member.name[:200]!a}, got a sparse one"
+            remedy = "make the archive by GNU tar without --sparse, or by bsdtar --no-read-sparse"
+            raise Problem("invalid-request", detail, where="archive", remedy=remedy)
+        if not member.isreg():
             detail = f"expected a plain file, a folder or a link at {member.name[:200]!a}"
-            raise Problem("invalid-request", detail, where="archive")
+            raise Problem("invalid-request", detail, where="archive", remedy="leave it out")
         recipe = self._add_content(archive, member.offset_data, member.size)
         modified_ns = int(min(max(member.mtime, 0), _SECONDS_MAX) * _NS)
         return Entry(path, Kind.FILE, recipe, member.mode & 0o777 | 0o600, modified_ns)
@@ -119,11 +129,20 @@ class UploadedFolder:
         return chunks
 
 
+def _is_apple_double(archive: BinaryIO, member: tarfile.TarInfo) -> bool:
+    """macOS's tar adds `._NAME` for a file's attributes. Tools would take it for a second file."""
+    if not (member.isreg() and os.path.basename(member.name).startswith("._")):
+        return False
+    archive.seek(member.offset_data)
+    return archive.read(min(member.size, len(_APPLE_DOUBLE))) == _APPLE_DOUBLE
+
+
 def _read_path(name: str) -> bytes:
     path = os.fsencode(name).removeprefix(b"./")
     if not manifest.is_valid_path(path):
         detail = f"expected a relative path without `..`, got {name[:200]!a}"
-        raise Problem("invalid-request", detail)
+        remedy = "make the archive within the project, as by `tar -C PROJECT -cf FILE .`"
+        raise Problem("invalid-request", detail, remedy=remedy)
     return path
 
 

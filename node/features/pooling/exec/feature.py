@@ -20,6 +20,8 @@ from node.features.pooling.exec.results import CommandResults
 from node.features.pooling.exec.rights import ContainerRights
 from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.serving import CommandServer
+from node.features.pooling.exec.step_orders import CommandSteps
+from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.sweeps import Sweeps
 from node.features.pooling.exec.verdicts import CommandVerdicts
@@ -31,6 +33,7 @@ FEATURE = Feature(
         Channel,
         CommandStorage,
         ContainerRights,
+        StepServer,
         CommandRunner,
         CommandSales,
         Followers,
@@ -45,6 +48,7 @@ FEATURE = Feature(
         Chains,
         Mover,
         CommandResults,
+        CommandSteps,
         CommandVerdicts,
         Inspector,
         QueueViews,

@@ -2,7 +2,7 @@
 
 from typing import Annotated
 
-from fastapi import Query, Request, Response
+from fastapi import Path, Query, Request, Response
 from fastapi.responses import StreamingResponse
 
 from econode.schemas.commands import ON_CHARS_MAX, CheckReport
@@ -20,7 +20,8 @@ from node.features.pooling.exec.moving import Mover
 from node.features.pooling.exec.ordering import CommandOrders
 from node.features.pooling.exec.queues import QueueViews
 from node.features.pooling.exec.results import CommandResults
-from node.features.pooling.exec.schemas import CommandOrder
+from node.features.pooling.exec.schemas import CommandOrder, StepOrder
+from node.features.pooling.exec.step_orders import CommandSteps
 from node.features.pooling.exec.sweeps import Sweeps
 from node.features.pooling.exec.verdicts import CommandVerdicts
 from node.features.tasks.jobs.service import Jobs
@@ -43,6 +44,9 @@ _Folder = Annotated[
     str | None, Query(min_length=1, max_length=4_096, description="The folder in which it starts.")
 ]
 _Offset = Annotated[int, Query(ge=0, le=1 << 50, description="An earlier `next_offset`.")]
+_Step = Annotated[
+    str, Path(pattern="^[0-9a-f]{14}$", max_length=14, description="The `step` of an output.")
+]
 _Wait = Annotated[bool, Query(description="Wait up to ten seconds for news.")]
 _Path = Annotated[
     str | None, Query(min_length=1, max_length=3_000, description="The only file or folder to get.")
@@ -87,6 +91,23 @@ class CommandHandlers(Handlers):
         """Get the next part of a command's output, and at its end the exit code."""
         results = self._node.services[CommandResults]
         return answer(await results.read_output(prefix.lower(), offset, wait))
+
+    @handles(routes.START_STEP)
+    async def _start_step(self, prefix: Prefix, request: Request) -> Response:
+        """Run a further command in a running job or workspace. It responds once that has begun."""
+        order = parse(await request.body(), StepOrder)
+        return answer(await self._node.services[CommandSteps].start(prefix.lower(), order))
+
+    @handles(routes.STEP)
+    async def _read_step(self, prefix: Prefix, step: _Step, offset: _Offset = 0) -> Response:
+        """Get the next part of a step's output. It waits up to ten seconds for some."""
+        return answer(await self._node.services[CommandSteps].read(prefix.lower(), step, offset))
+
+    @handles(routes.KILL_STEP)
+    async def _kill_step(self, prefix: Prefix, step: _Step) -> Response:
+        """Kill a step. Its job goes on."""
+        await self._node.services[CommandSteps].kill(prefix.lower(), step)
+        return answer(await self._node.services[Jobs].show(prefix.lower()))
 
     @handles(routes.CHANGES)
     async def _list_changes(self, prefix: Prefix) -> Response:

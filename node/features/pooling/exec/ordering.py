@@ -3,6 +3,7 @@
 import hashlib
 import secrets
 import shlex
+from collections.abc import Sequence
 from contextlib import ExitStack, suppress
 
 import trio
@@ -13,6 +14,7 @@ from econode.errors import Error
 from econode.exec import award, transfer
 from econode.exec.auction import find_obstacle, make_offer
 from econode.exec.checking import explain_no_seller
+from econode.exec.doors import Door, rename_options
 from econode.exec.environment import read_target
 from econode.exec.remote import encode_purchase
 from econode.formats.commands.messages import (
@@ -25,6 +27,7 @@ from econode.formats.commands.messages import (
     Progress,
 )
 from econode.formats.commands.revisions import REVISION, SellerAbilities
+from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
 from econode.text.json_text import make_printable
@@ -33,7 +36,7 @@ from node.features.pooling.exec.archives import UploadedFolder
 from node.features.pooling.exec.asked_seller import AskedSeller
 from node.features.pooling.exec.bids import Bids, Wish
 from node.features.pooling.exec.buying import CommandPurchases
-from node.features.pooling.exec.schemas import CommandOrder
+from node.features.pooling.exec.schemas import CommandOrder, StepOrder
 from node.features.pooling.functions.purchases import Purchase
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import Job
@@ -61,7 +64,7 @@ class CommandOrders:
     async def start(self, order: CommandOrder) -> JobShown:
         """Return once a seller has the command."""
         with ExitStack() as opened:
-            folder = await self._read_folder(order, opened)
+            folder = await self.read_folder(order, opened)
             job = await self._open_job(order)
             if not self._has_begun(job):
                 self._jobs.report(JobReport(job.record.order.run))
@@ -81,7 +84,9 @@ class CommandOrders:
         reason = detail[:REASON_CHARS_MAX]
         self._jobs.report(JobReport(job.record.order.run, failed=1, closed=True, reason=reason))
 
-    async def _read_folder(self, order: CommandOrder, opened: ExitStack) -> UploadedFolder:
+    async def read_folder(
+        self, order: CommandOrder | StepOrder, opened: ExitStack, deleted: Sequence[str] = ()
+    ) -> UploadedFolder:
         archive = None
         if order.archive is not None:
             file = FileRef(bytes.fromhex(order.archive.root), order.archive.size_bytes)
@@ -89,14 +94,14 @@ class CommandOrders:
                 raise not_found("archive", order.archive.root, "upload it: PUT /v1/files/content")
             archive = opened.enter_context(path.open("rb"))
         return await trio.to_thread.run_sync(
-            UploadedFolder, archive, order.files, limiter=self._threads
+            UploadedFolder, archive, order.files, deleted, limiter=self._threads
         )
 
     async def _open_job(self, order: CommandOrder) -> Job:
         """A request that is repeated under its idempotency key gets its first job."""
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
         attempt = hashlib.sha256(ascii((_locate(order), key, order)).encode()).hexdigest()[:32]
-        name = make_printable(shlex.join(order.argv)[:NAME_CHARS_MAX])
+        name = make_printable(shlex.join(order.argv or WORKSPACE_ARGV)[:NAME_CHARS_MAX])
         await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=order.budget))
         return self._jobs.get_run(attempt)
 
@@ -112,7 +117,8 @@ class CommandOrders:
         variables = {"PYTHONUNBUFFERED": "1"} | order.env
         message = Order(
             job=job.record.id,
-            argv=tuple(map(str.encode, order.argv)),
+            argv=tuple(map(str.encode, order.argv or WORKSPACE_ARGV)),
+            idle_s=order.workspace_idle_s or 0,
             path=_locate(order),
             manifests=(recipe,),
             environment=b"",
@@ -152,17 +158,21 @@ class CommandOrders:
                 problems.append(problem)
         refusal = explain_no_seller(problems)
         refusal.status = 409
+        refusal.detail = rename_options(refusal.detail, Door.HTTP)
+        refusal.remedy = rename_options(refusal.remedy, Door.HTTP)
         raise refusal
 
     async def _check(self, order: CommandOrder, seller: AskedSeller, bid: CommandBid) -> bytes:
         """Raise Problem if the command cannot run at a seller. Returns its tools' description."""
         if obstacle := find_obstacle(bid, order.cores, order.memory_bytes or 0):
             raise seller.make_problem(obstacle)
-        may_bring_program = order.tools or "/" in order.argv[0]
+        may_bring_program = order.tools or not order.argv or "/" in order.argv[0]
         program = b"" if may_bring_program else order.argv[0].encode()
         terms = await seller.request(Probe(program, _locate(order), "", b""), Done)
         if not SellerAbilities.from_revision(terms.revision).has_queue:
             raise seller.make_problem("its release is too old for this route")
+        if not (order.argv or SellerAbilities.from_revision(terms.revision).takes_steps):
+            raise seller.make_problem("its release is too old for a workspace")
         if order.gpus > terms.gpus:
             raise seller.make_problem(f"it gives you {terms.gpus} of {order.gpus} GPUs")
         if (order.time_limit_s or 0) > terms.time_limit_s > 0:

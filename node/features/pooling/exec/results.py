@@ -1,6 +1,5 @@
-"""Passes a command's output and files from its seller to a caller of the API. It stores nothing."""
+"""Passes a command's output and files from its seller to a caller of the API."""
 
-import codecs
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from typing import Literal
@@ -8,13 +7,12 @@ from typing import Literal
 import trio
 
 from econode.exec import transfer
+from econode.exec.doors import Door, rename_options
 from econode.exec.remote import BILLING_TIMEOUT_SECONDS
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
 from econode.formats.commands.messages import (
-    LOG_HEAD,
     OFFSET_PAST_LOG_END,
-    STDERR,
     STDOUT,
     Collect,
     Collected,
@@ -25,6 +23,7 @@ from econode.formats.commands.messages import (
     Progress,
 )
 from econode.schemas.jobs import JobCommand
+from econode.text.utf8 import split_unfinished
 from node.features.calls.calls.market import replace_unprintable
 from node.features.pooling.exec.archives import write_archive
 from node.features.pooling.exec.asked_seller import AskedSeller
@@ -42,6 +41,9 @@ from node.problem import Problem, not_found
 
 _WITHHELD_POLLS_MAX = 30
 _POLL_SECONDS = 0.1
+_PAGE_ENDS_KEPT = 10_000
+Unfinished = dict[int, bytes]
+"""The first bytes of a character that has not been read whole, by stream."""
 _KINDS: dict[Kind, Literal["file", "folder", "link", "deleted"]] = {
     Kind.FILE: "file",
     Kind.FOLDER: "folder",
@@ -58,8 +60,10 @@ class CommandResults:
         self._purchases = node.services[CommandPurchases]
         # A slow seller must not use up the node's other threads.
         self._threads = trio.CapacityLimiter(8)
+        self._unfinished: dict[tuple[str, int], Unfinished] = {}
+        """By the run and the offset at which a page has ended."""
 
-    def _find(self, prefix: str) -> tuple[AskedSeller, JobCommand]:
+    def find(self, prefix: str) -> tuple[AskedSeller, JobCommand]:
         job = self._jobs.get_own(prefix)
         if (command := job.record.command) is None:
             detail = "this job has not started a command at a seller, or has several inputs"
@@ -67,23 +71,45 @@ class CommandResults:
         return AskedSeller(self._purchases, job, command.seller), command
 
     async def read_output(self, prefix: str, offset: int, waits: bool) -> CommandOutput:
-        seller, command = self._find(prefix)
-        progress = await _poll(seller, command, offset)
+        seller, command = self.find(prefix)
+        progress = await poll_paid(seller, command, offset)
         if waits and not (progress.log or progress.outcome):
-            progress = await _poll(seller, command, offset, progress.phase)
+            progress = await poll_paid(seller, command, offset, progress.phase)
         outcome = progress.outcome
-        pieces, size = decode_log(progress.log, is_last=outcome is not None)
+        unfinished = await self._find_unfinished(seller, command, offset)
+        pieces, unfinished = decode_log(progress.log, unfinished, is_last=outcome is not None)
+        next_offset = offset + len(progress.log)
+        self._unfinished[command.run, next_offset] = unfinished
+        while len(self._unfinished) > _PAGE_ENDS_KEPT:
+            del self._unfinished[next(iter(self._unfinished))]
         failure = ""
         if outcome is not None and outcome.exit_code is None:
             failure = await self._await_reason(prefix) or outcome.failure
         return CommandOutput(
             pieces,
-            offset + size,
+            next_offset,
             replace_unprintable(progress.phase),
             ended=outcome is not None,
             exit_code=outcome.exit_code if outcome else None,
-            failure=replace_unprintable(failure),
+            failure=rename_options(replace_unprintable(failure), Door.HTTP),
+            ended_programs=tuple(
+                replace_unprintable(name.decode(errors="replace"))
+                for name in (outcome.ended_programs if outcome else ())
+            ),
         )
+
+    async def _find_unfinished(
+        self, seller: AskedSeller, command: JobCommand, offset: int
+    ) -> Unfinished:
+        """The beginnings of characters before an offset. After a restart, the log is read again."""
+        if (known := self._unfinished.get((command.run, offset))) is not None:
+            return known
+        unfinished: Unfinished = {}
+        position = 0
+        while position < offset and (log := (await poll_paid(seller, command, position)).log):
+            _, unfinished = decode_log(log[: offset - position], unfinished, is_last=False)
+            position += len(log)
+        return unfinished
 
     async def _await_reason(self, prefix: str) -> str:
         """Why this node has stopped a command. Its seller knows only of a cancellation."""
@@ -100,14 +126,14 @@ class CommandResults:
     async def _download_changes(
         self, seller: AskedSeller, command: JobCommand
     ) -> tuple[list[Entry], Outcome | None]:
-        outcome = (await _poll(seller, command, OFFSET_PAST_LOG_END)).outcome
+        outcome = (await poll_paid(seller, command, OFFSET_PAST_LOG_END)).outcome
         recipe = outcome.changes if outcome else None
         if recipe is None:
             recipe = (await seller.request(Collect(bytes.fromhex(command.run)), Collected)).changes
         return await self._download_manifest(seller, recipe), outcome
 
     async def list_changes(self, prefix: str) -> CommandChanges:
-        seller, command = self._find(prefix)
+        seller, command = self.find(prefix)
         entries, outcome = await self._download_changes(seller, command)
         leftovers = (outcome or Outcome()).leftovers
         saved = await self._download_manifest(seller, leftovers.files)
@@ -120,7 +146,7 @@ class CommandResults:
 
     async def read_archive(self, prefix: str, path: str | None) -> AsyncIterator[bytes]:
         """The changed files as a tar archive: all, or those at or below `path`."""
-        seller, command = self._find(prefix)
+        seller, command = self.find(prefix)
         entries, outcome = await self._download_changes(seller, command)
         files = [entry for entry in entries if entry.kind is Kind.FILE]
         if path is not None:
@@ -145,7 +171,7 @@ class CommandResults:
         return stream(await read_piece())  # most errors thus come before the response begins
 
 
-async def _poll(
+async def poll_paid(
     seller: AskedSeller, command: JobCommand, offset: int, phase: str | None = None
 ) -> Progress:
     for _ in range(_WITHHELD_POLLS_MAX):
@@ -158,28 +184,24 @@ async def _poll(
     raise seller.make_problem(progress.phase)
 
 
-def decode_log(log: bytes, is_last: bool) -> tuple[tuple[OutputPiece, ...], int]:
-    """The texts of a log's records, and the number of bytes that they cover.
-
-    Records that end within a character wait for the next request, unless no other would be left.
-    """
-    make_decoder = codecs.getincrementaldecoder("utf-8")
-    decoders = {STDOUT: make_decoder("replace"), STDERR: make_decoder("replace")}
-    texts = []
-    size = whole_size = whole_count = 0
+def decode_log(
+    log: bytes, unfinished: Unfinished, is_last: bool
+) -> tuple[tuple[OutputPiece, ...], Unfinished]:
+    """The texts of a log's records, and what must wait for the next ones."""
+    unfinished = dict(unfinished)
+    whole = []
     for stream, data in messages.split_log(log):
-        texts.append((stream, decoders[stream].decode(data)))
-        size += LOG_HEAD.size + len(data)
-        if not any(decoder.getstate()[0] for decoder in decoders.values()):
-            whole_size = size
-            whole_count = len(texts)
-    if is_last or not whole_count:
-        texts += [(stream, decoder.decode(b"", True)) for stream, decoder in decoders.items()]
-    else:
-        del texts[whole_count:]
-        size = whole_size
-    pieces = (OutputPiece("stdout" if x == STDOUT else "stderr", text) for x, text in texts if text)
-    return tuple(pieces), size
+        data, unfinished[stream] = split_unfinished(unfinished.get(stream, b"") + data)
+        whole.append((stream, data))
+    if is_last:
+        whole += unfinished.items()
+        unfinished = {}
+    pieces = (
+        OutputPiece("stdout" if stream == STDOUT else "stderr", data.decode(errors="replace"))
+        for stream, data in whole
+        if data
+    )
+    return tuple(pieces), unfinished
 
 
 def _describe(entry: Entry) -> ChangedPath:

@@ -13,7 +13,13 @@ from econode.schemas.commands import (
 from econode.schemas.jobs import JobShown
 from econode.schemas.starts import StartPlan, StartShown
 from econode.schemas.sweeps import SweepDuties, SweepPlan, SweepReceipt, SweepShown, SweepTurn
-from node.features.pooling.exec.schemas import CommandChanges, CommandOrder, CommandOutput
+from node.features.pooling.exec.schemas import (
+    CommandChanges,
+    CommandOrder,
+    CommandOutput,
+    StepOrder,
+    StepOutput,
+)
 from node.routes.route import Route
 
 BIDS = Route("GET", "/v1/commands/bids", CommandBids, right="trade", problems=(409,))
@@ -28,6 +34,25 @@ START = Route(
     problems=(404, 409, 502),
 )
 OUTPUT = Route("GET", "/v1/jobs/{prefix}/output", CommandOutput, right="trade", problems=(502,))
+START_STEP = Route(
+    "POST",
+    "/v1/jobs/{prefix}/steps",
+    StepOutput,
+    right="trade",
+    repeat="adds",
+    body=StepOrder,
+    body_bytes_max=1 << 20,
+    problems=(409, 502),
+)
+STEP = Route("GET", "/v1/jobs/{prefix}/steps/{step}", StepOutput, right="trade", problems=(502,))
+KILL_STEP = Route(
+    "POST",
+    "/v1/jobs/{prefix}/steps/{step}/cancel",
+    JobShown,
+    right="trade",
+    repeat="harmless",
+    problems=(409, 502),
+)
 CHANGES = Route("GET", "/v1/jobs/{prefix}/changes", CommandChanges, right="trade", problems=(502,))
 FILES = Route("GET", "/v1/jobs/{prefix}/files", bytes, right="trade", problems=(502,))
 LOG = Route("GET", "/v1/jobs/{prefix}/log", CommandLog, right="trade", problems=(502,))

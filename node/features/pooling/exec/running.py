@@ -13,7 +13,7 @@ import msgspec
 import trio
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import WARE, Conditions, Order, Outcome
+from econode.formats.commands.messages import LEFTOVER_NAMES_MAX, WARE, Conditions, Order, Outcome
 from econode.formats.commands.queue_messages import Member
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
@@ -28,6 +28,7 @@ from node.environments.building import Builder, PreparedEnvironment
 from node.environments.processor import digest_features
 from node.features.joining.router.outside import OutsideWatch
 from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
+from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.streams import Streams
 from node.features.pooling.exec.workspace import Workspace, list_variables
@@ -61,6 +62,7 @@ class CommandRunner:
         self._rights = node.services[ContainerRights]
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
+        self._steps = node.services[StepServer]
         self.builder = Builder(node.executor, node.home.path, node.config)
         self._grants: dict[Attempt, Grants] = {}
         """The rights with which each run has begun."""
@@ -124,6 +126,9 @@ class CommandRunner:
             order = await self._read_order(sale, attempt.run)
             if order.has_terminal and not find_setsid():
                 return Outcome(failure="it lacks the program setsid, which a terminal needs")
+            if order.idle_s and not (_is_interactive(order) and find_setsid()):
+                return Outcome(failure="it lacks the program setsid, which a workspace needs")
+            attempt.run.record.is_workspace = bool(order.idle_s)
             attempt.time_limit_s = min(order.time_limit_s or inf, self.time_limit_s or inf)
             attempt.is_own_time_limit = attempt.time_limit_s == order.time_limit_s
             return await self._prepare_and_run(sale, attempt, order)
@@ -227,6 +232,7 @@ class CommandRunner:
             disk_bytes=0,
             has_terminal=order.has_terminal,
             takes_shells=_is_interactive(order) and bool(find_setsid()),
+            is_workspace=bool(order.idle_s),
             watched_environment=prepared.mounts if order.is_checked else None,
             limits=replace(limits, wall_s=inf),  # the attempt enforces the time limit
             priority=self._executor.guests.priority,
@@ -273,7 +279,10 @@ class CommandRunner:
                 trio.open_nursery() as nursery,
             ):
                 streams.start(nursery)
-                if _is_interactive(order) and not order.has_forwarded_ports:
+                if order.is_whole_job:
+                    serve = partial(self._steps.serve, run, order, container)
+                    nursery.start_soon(serve, spec.disk_bytes, turn.read_clock_s)
+                if _is_interactive(order) and not (order.has_forwarded_ports or order.idle_s):
                     nursery.start_soon(_name_first_port, run, container)
                 with streams.scope, attempt.control(container):
                     try:
@@ -287,9 +296,16 @@ class CommandRunner:
             raise failure
         if exit_code and container.has_seen_memory_kill():
             run.warn("the seller ran out of memory, and its kernel may have killed a child process")
-        return Outcome(
-            exit_code, conditions=await _describe_conditions(run, order, spec, container)
+        names = sorted({name.encode() for name in container.ended_programs})
+        outcome = Outcome(
+            exit_code,
+            conditions=await _describe_conditions(run, order, spec, container),
+            ended_programs=tuple(names[:LEFTOVER_NAMES_MAX]),
         )
+        buyer = BuyerAbilities.from_revision(order.revision)
+        if names and not (buyer.names_ended_programs and order.is_whole_job):
+            run.warn(outcome.describe_ended_programs())
+        return outcome
 
 
 async def _describe_conditions(

@@ -7,6 +7,7 @@ from typing import Annotated, Literal
 
 from msgspec import Meta, field
 
+from econode.formats.commands.steps import IDLE_SECONDS_MAX
 from econode.schemas.commands import ON_CHARS_MAX
 from node.schemas.answer import Answer
 
@@ -27,9 +28,12 @@ class CommandOrder(Answer, frozen=True, forbid_unknown_fields=True):
     Nothing is filtered: the seller can read all of it. `tools` are packages of conda-forge, such as
     `python=3.12` and `numpy`. Commands of one token and `project` share a `~/.cache` at a seller.
     The other fields mean the same as the options of `econode exec`.
+
+    With `workspace_idle_s` instead of `argv`, the job is a workspace. It runs steps, and ends after
+    so many seconds without one.
     """
 
-    argv: Annotated[tuple[_Word, ...], Meta(min_length=1, max_length=10_000)]
+    argv: Annotated[tuple[_Word, ...], Meta(max_length=10_000)] = ()
     archive: UploadedArchive | None = None
     files: dict[str, str] = field(default_factory=dict)
     env: dict[_Variable, _Word] = field(default_factory=dict)
@@ -41,6 +45,28 @@ class CommandOrder(Answer, frozen=True, forbid_unknown_fields=True):
     gpus: Annotated[int, Meta(ge=0, le=64)] = 0
     time_limit_s: Annotated[int, Meta(ge=1, le=31_536_000)] | None = None
     budget: Annotated[int, Meta(ge=0, le=1 << 50)] | None = None
+    workspace_idle_s: Annotated[int, Meta(ge=1, le=IDLE_SECONDS_MAX)] | None = None
+
+    def __post_init__(self) -> None:
+        if bool(self.argv) == (self.workspace_idle_s is not None):
+            raise ValueError("expected either `argv` or `workspace_idle_s`")
+
+
+class StepOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A further command in a running job, with `input` as its standard input.
+
+    A workspace first takes `archive`, `files` and `deleted`, as far as they differ from what you
+    have sent before. If it has changed one of those paths too, nothing happens. With `overwrite`,
+    it takes them all.
+    """
+
+    argv: Annotated[tuple[_Word, ...], Meta(min_length=1, max_length=10_000)]
+    env: dict[_Variable, _Word] = field(default_factory=dict)
+    input: Annotated[str, Meta(max_length=16_000)] = ""
+    archive: UploadedArchive | None = None
+    files: dict[str, str] = field(default_factory=dict)
+    deleted: tuple[str, ...] = ()
+    overwrite: bool = False
 
 
 class OutputPiece(Answer, frozen=True):
@@ -54,7 +80,7 @@ class CommandOutput(Answer, frozen=True):
     """A part of a command's output. Ask again from `next_offset` until it has `ended`.
 
     It then has its `exit_code`, or the `failure` that has stopped it. `phase` says what it waits
-    for.
+    for. `ended_programs` names the processes that still ran at its exit, and were ended.
     """
 
     pieces: tuple[OutputPiece, ...]
@@ -63,6 +89,22 @@ class CommandOutput(Answer, frozen=True):
     ended: bool
     exit_code: int | None
     failure: str
+    ended_programs: tuple[str, ...]
+
+
+class StepOutput(Answer, frozen=True):
+    """A part of a step's output. Ask again from `next_offset` until it has `ended`.
+
+    That confirms the earlier output, which the seller then drops. A step waits while half a
+    megabyte is unconfirmed.
+    """
+
+    step: str
+    pieces: tuple[OutputPiece, ...]
+    next_offset: int
+    phase: str
+    ended: bool
+    exit_code: int | None
 
 
 class ChangedPath(Answer, frozen=True):

@@ -4,18 +4,15 @@ import math
 import os
 import platform
 import signal
-from contextlib import suppress
 
 import trio
 from msgspec.structs import replace
 
-from econode.folders.chunking import choose_enclosed
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, make_key, split_keys
+from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, split_keys
 from econode.formats.commands.messages import (
     BATCH_BYTES,
-    ENCLOSED_BYTES_MAX,
     Chunks,
     Collect,
     Collected,
@@ -49,6 +46,7 @@ from econode.formats.commands.queue_messages import (
 )
 from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.states import RunState
+from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
@@ -57,6 +55,7 @@ from node.features.pooling.exec.channel import Channel
 from node.features.pooling.exec.following import Followers
 from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.running import CommandRunner
+from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage, Space
 from node.features.pooling.exec.ware import CommandSales
 from node.features.pooling.runs.hosted import HostedRun
@@ -84,6 +83,7 @@ class CommandServer:
         self._storage = node.services[CommandStorage]
         self._sales = node.services[Sales]
         self._runner = node.services[CommandRunner]
+        self._steps = node.services[StepServer]
         self._channel = node.services[Channel]
         self._channel.serve = self._serve
 
@@ -125,9 +125,7 @@ class CommandServer:
             return Refusal(obstacle[:2_000]) if obstacle else await self._describe(buyer, request)
         space = self._storage.open_space(buyer)
         async with space.lock:
-            if request.chunks:
-                await self._storage.ensure_free_bytes(space, sum(map(len, request.chunks)))
-                await _to_thread(_store, space, request.chunks)
+            await self._storage.store_chunks(space, request.chunks)
             if isinstance(request, Chunks):
                 return Done()
             manifest.check_size(request.manifest)
@@ -229,7 +227,7 @@ class CommandServer:
         self,
         buyer: bytes,
         job: bytes,
-        request: Poll | Input | Interrupt | Collect | Fetched | StreamRequest,
+        request: Poll | Input | Interrupt | Collect | Fetched | StreamRequest | StepRequest,
     ) -> Response:
         with trio.move_on_after(_ARRIVAL_SECONDS):
             while (command := self._sales.find_run(buyer, job, request.run)) is None:
@@ -237,13 +235,11 @@ class CommandServer:
             while not command.is_paid():
                 await trio.sleep(_PAYMENT_POLL_SECONDS)
         if command is None:
-            if isinstance(request, Collect | StreamRequest):
-                return Refusal("it no longer has this command")
-            if isinstance(request, Poll):
-                return Progress(is_known=False)
-            return Done(is_taken=False)
+            return _answer_unknown(request)
         if isinstance(request, StreamRequest):
             return await self._handle_stream_request(command, request)
+        if isinstance(request, StepRequest):
+            return await self._handle_step_request(command, request)
         space = self._storage.open_space(buyer)
         match request:
             case Poll():
@@ -257,7 +253,7 @@ class CommandServer:
             case Interrupt():
                 if command.container is None or command.state is RunState.FROZEN:
                     return Done(is_taken=command.state.is_over)
-                if not command.is_interrupted:
+                if not (command.is_interrupted or self._steps.close_workspace(command)):
                     command.is_interrupted = True
                     command.container.send_signal(signal.SIGINT)
             case Fetched() if command.state is RunState.ENDED:
@@ -268,6 +264,13 @@ class CommandServer:
         response = await self._node.services[RunStreams].handle(command, request)
         if isinstance(response, Segment):
             self._channel.exempt_from_rate_limit(command.buyer, len(response.data))
+        return response
+
+    async def _handle_step_request(self, command: HostedRun, request: StepRequest) -> Response:
+        await self._channel.wait_for_send_capacity(command.buyer)
+        response = await self._steps.handle(command, request)
+        if isinstance(response, StepProgress):
+            self._channel.exempt_from_rate_limit(command.buyer, len(response.log))
         return response
 
     async def _poll(self, buyer: bytes, command: HostedRun, poll: Poll) -> Progress:
@@ -291,9 +294,7 @@ class CommandServer:
         outcome = command.describe_outcome() if is_last else None
         chunks = []
         if poll.wants_chunks and outcome is not None and outcome.changes:
-            space = self._storage.open_space(buyer)
-            with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
-                chunks = await _to_thread(_read_if_small, space, outcome.changes)
+            chunks = await self._storage.open_space(buyer).read_if_small(outcome.changes)
         return Progress(
             True,
             self._sales.explain_wait(command),
@@ -317,6 +318,17 @@ class CommandServer:
         return Done()
 
 
+def _answer_unknown(request: Request) -> Response:
+    """The response about a run that this seller lacks. Its order may still be under way."""
+    if isinstance(request, Poll):
+        return Progress(is_known=False)
+    if isinstance(request, StartStep):
+        return StepProgress(has_started=False, is_known=False)
+    if isinstance(request, Collect | StreamRequest | PollStep | FeedStep):
+        return Refusal("it no longer has this command")
+    return Done(is_taken=False)
+
+
 def _describe_status(run: HostedRun) -> RunStatus:
     outcome = run.describe_outcome()
     if outcome is None or not run.is_paid():
@@ -325,15 +337,3 @@ def _describe_status(run: HostedRun) -> RunStatus:
     return RunStatus(
         run.state, replace(outcome, failure=failure, changes=None, leftovers=Leftovers())
     )
-
-
-def _store(space: Space, chunks: list[bytes]) -> None:
-    space.store.put({make_key(chunk): chunk for chunk in chunks})
-
-
-def _read_if_small(space: Space, recipe: bytes) -> list[bytes]:
-    """The chunks of a manifest if they fit into a poll's response, and likewise of its files."""
-    if count_bytes(recipe) > ENCLOSED_BYTES_MAX:
-        return []
-    file_keys = manifest.list_keys(space.store.read_manifest(recipe))
-    return space.store.get(choose_enclosed(split_keys(recipe), file_keys))

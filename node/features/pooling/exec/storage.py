@@ -18,11 +18,17 @@ import msgspec
 import trio
 from msgspec.structs import replace
 
-from econode.folders.chunking import write_file
-from econode.formats.commands.manifest import Entry, count_bytes, make_key
-from econode.formats.commands.messages import LEFTOVER_NAMES_MAX, STDERR, Leftovers
+from econode.folders.chunking import choose_enclosed, write_file
+from econode.formats.commands.manifest import Entry, count_bytes, list_keys, make_key, split_keys
+from econode.formats.commands.messages import (
+    ENCLOSED_BYTES_MAX,
+    LEFTOVER_NAMES_MAX,
+    STDERR,
+    Leftovers,
+)
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
+from identity.errors import InvalidBytes
 from node.containers.spec import get_container_uid_gid
 from node.features.calls.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
 from node.features.pooling.exec.caches import HomeCaches
@@ -125,6 +131,17 @@ class Space:
         check_tree(entries)
         self._cached_tree = (*manifests, inherited), entries
         return entries
+
+    async def read_if_small(self, recipe: bytes) -> list[bytes]:
+        """The chunks of a manifest if they fit into a response, and likewise of its files."""
+
+        def read() -> list[bytes]:
+            file_keys = list_keys(self.store.read_manifest(recipe))
+            return self.store.get(choose_enclosed(split_keys(recipe), file_keys))
+
+        with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
+            return await _to_thread(read) if count_bytes(recipe) <= ENCLOSED_BYTES_MAX else []
+        return []
 
     def tidy_after(self, command: HostedRun) -> None:
         """Account for an ended command whose changes were not collected. Blocks."""
@@ -349,6 +366,12 @@ class CommandStorage:
             )
             raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
+    async def store_chunks(self, space: Space, chunks: list[bytes]) -> None:
+        """The caller has the space's lock."""
+        if chunks:
+            await self.ensure_free_bytes(space, sum(map(len, chunks)))
+            await _to_thread(lambda: space.store.put({make_key(x): x for x in chunks}))
+
     async def collect(self, space: Space, command: HostedRun) -> bytes:
         """Store a command's file changes so far; return their recipe. May raise InvalidBytes."""
         record = command.record
@@ -364,7 +387,7 @@ class CommandStorage:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
                     command.container.set_frozen(True)
                 changes = await _to_thread(
-                    checkout.collect, base, record.mounted, free_bytes, is_over
+                    checkout.collect, base, record.mounted, free_bytes, is_over, record.is_workspace
                 )
             finally:
                 if command.container is not None:

@@ -48,6 +48,8 @@ class RunRecord(msgspec.Struct):
     inherited: bytes = b""
     """The recipe of the changes that earlier jobs have made to the files of its `manifests`."""
     peak_memory_bytes: int = 0
+    is_workspace: bool = False
+    """A workspace's `inherited` changes also hold its buyer's edits."""
 
     def list_inputs(self) -> tuple[bytes, ...]:
         """The recipes of all manifests that the buyer has sent for the command."""

@@ -312,7 +312,8 @@ def _logs(
 def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:
     """Open a shell in a running command.
 
-    It has the command's files, variables and limits, and ends with it.
+    It has the command's files, variables and limits, and ends with it. Outside a terminal, a
+    command keeps its two outputs apart.
 
     \b
     Example:

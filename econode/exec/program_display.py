@@ -1,0 +1,71 @@
+"""The display and the connection of a command that a program has started, and no person."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+from econode.client.address import Place
+from econode.client.caller import Caller
+from econode.client.plain_transport import PlainTransport
+from econode.client.transport import Blocking, finish
+from econode.exec.display import Display
+from econode.exec.doors import Door, rename_options
+from econode.exec.link import explain
+from econode.formats.commands.messages import STDERR
+from econode.problem import Problem
+from econode.text.json_text import make_printable
+
+_PATIENCE_SECONDS = 20.0
+"""How long a request waits for a node that restarts. A command that has begun waits for ever."""
+
+
+class ProgramDisplay(Display):
+    """Asks nothing. If it `is_quiet`, standard error gets only the command's own bytes."""
+
+    def __init__(self, door: Door, is_quiet: bool) -> None:
+        super().__init__(self._print_unless_quiet)
+        self._door = door
+        self._is_quiet = is_quiet
+
+    def _print_unless_quiet(self, line: str) -> None:
+        if not self._is_quiet:
+            os.write(STDERR, f"{make_printable(line)}\n".encode())
+
+    def print_status(self, text: str) -> None:
+        super().print_status(rename_options(text, self._door))
+
+    def reset_terminal(self) -> None:
+        if self._is_quiet:
+            self._is_mid_line = False
+        super().reset_terminal()
+
+    def can_ask(self) -> bool:
+        return False
+
+    def note_problem(self, problem: Problem) -> None:
+        if problem.type == "not-confirmed":
+            problem.remedy = "--yes agrees that the partner can read it"
+        super().note_problem(problem)
+        fields = self.summary.error or {}
+        self.summary.error = {name: rename_options(x, self._door) for name, x in fields.items()}
+
+    def report_problem(self, problem: Problem) -> None:
+        self.note_problem(problem)
+
+    def announce_detached(self, job: str) -> None:
+        """The summary has the id, and follows at once."""
+
+
+def open_caller(node: dict[str, Any]) -> Caller:
+    """Connect to the node that `Connection.describe` has described. Raises Problem."""
+    place = Place(Path(node["home"]), node["url"], node["token"])
+    with explain():
+        if (place.url or "").lower().startswith("https:"):
+            from econode.client.authorities import make_context  # slow to import
+
+            transport = Blocking(make_context(node["ca_file"]))
+        else:
+            transport = PlainTransport(verify=False)
+        caller = Caller(place.find, transport, None, _PATIENCE_SECONDS)
+        finish(caller.open())
+    return caller

@@ -1,0 +1,102 @@
+"""The requests for steps: further commands in a running one, without a terminal. Revision 5.
+
+The buyer numbers each step, so all requests are safe to repeat. A step's output is a log like a
+command's, but the seller keeps only the part that the buyer has not confirmed.
+"""
+
+from typing import Annotated
+
+import msgspec
+
+from econode.formats.commands.queue_messages import RunId
+
+STEPS_MAX = 16
+"""The most steps that run at once in one command."""
+INPUT_BYTES_MAX = 256 << 10
+CONFLICTS_MAX = 100
+IDLE_SECONDS = 600
+"""A workspace's usual time without a step, after which it ends."""
+IDLE_SECONDS_MAX = 86_400
+WORKSPACE_ARGV = ("workspace",)
+"""Stands for the command of a workspace, which runs none of its own."""
+
+_Number = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
+_Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
+
+
+class StartStep(msgspec.Struct, frozen=True, tag="start-step"):
+    """Starts `argv`, and is answered like a first `PollStep`. The seller first stores the `chunks`.
+
+    A workspace takes the `edits`, a manifest of changes, before the step. If it `is_whole_folder`,
+    only its differences from the buyer's earlier files count. Unless the step `overwrites`, nothing
+    happens if the workspace has changed one of those paths, too.
+    If the output `is_text`, no record ends within a character of UTF-8.
+    """
+
+    run: RunId
+    step: _Number
+    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
+    variables: dict[bytes, bytes] = {}
+    has_input: bool = False
+    is_merged: bool = False
+    is_text: bool = False
+    edits: bytes = b""
+    chunks: _Chunks = []
+    is_whole_folder: bool = False
+    overwrites: bool = False
+    known_changes: bytes | None = None
+
+
+class PollStep(msgspec.Struct, frozen=True, tag="poll-step"):
+    """Confirms the log before `offset`, and waits some seconds for more.
+
+    With `known_changes`, the recipe that the buyer has seen last, the end brings a workspace's.
+    """
+
+    run: RunId
+    step: _Number
+    offset: _Number
+    known_changes: bytes | None = None
+
+
+class FeedStep(msgspec.Struct, frozen=True, tag="feed-step"):
+    """Standard input from `offset` on."""
+
+    run: RunId
+    step: _Number
+    offset: _Number
+    data: Annotated[bytes, msgspec.Meta(max_length=INPUT_BYTES_MAX)]
+    is_last: bool
+
+
+class Signal(msgspec.Struct, frozen=True, tag="signal"):
+    """Signals the processes of a step, or else of the command. A repeated `number` is ignored.
+
+    The signal goes by its name, since systems number them differently.
+    """
+
+    run: RunId
+    step: _Number | None
+    number: _Number
+    name: Annotated[str, msgspec.Meta(pattern=r"\ASIG[A-Z0-9]{1,10}\Z")]
+
+
+class StepProgress(msgspec.Struct, frozen=True, tag="step-progress"):
+    """Unless the step `has_started`, it has `conflicts`, or the request must be sent again.
+
+    `exit_code` comes with the log's last records. `changes` is the recipe of all the workspace's
+    changes so far, and `chunks` has their content if that is small and new.
+    """
+
+    has_started: bool
+    phase: Annotated[str, msgspec.Meta(max_length=2_000)] = ""
+    log: bytes = b""
+    exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
+    conflicts: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=CONFLICTS_MAX)] = ()
+    changes: bytes | None = None
+    chunks: _Chunks = []
+    is_known: bool = True
+    """Whether the seller has the run."""
+
+
+StepRequest = StartStep | PollStep | FeedStep | Signal
