@@ -101,7 +101,8 @@ class SellerChecker:
             needed = ""
             self._check_image(self.images, seller)
         elif self._environment_packer.describe_tools(self.targets[bid.peer]):
-            needed = ""  # an index of conda does not list its packages' programs
+            # An index of conda does not list its packages' programs, so any tool may have this one.
+            needed = needed if self._is_brought_as_before(needed) else ""
         description = self.capture_widest(bid).description
         probe = Probe(os.fsencode(needed), self._consent.working_folder, machine, description)
         try:
@@ -120,6 +121,17 @@ class SellerChecker:
             raise seller.make_problem(TOO_OLD.format("--with"))
         if not abilities.extends_path and self.needs_git_stand_in:
             raise seller.make_problem(TOO_OLD.format("a job that has begun with its commit"))
+
+    def _is_brought_as_before(self, program: str) -> bool:
+        from econode.exec.toolchains import is_remembered  # slow to import
+
+        toolchain = find_toolchain(program)
+        if toolchain is None or toolchain.package in self._list_tool_names():
+            return False
+        return is_remembered(toolchain, self._consent)
+
+    def _list_tool_names(self) -> set[str]:
+        return {re.split("[=<> ]", spec)[0] for spec in self._environment_packer.tools}
 
     def _check_image(self, images: "ImagePacker", seller: Seller) -> None:
         if not self.get_abilities(seller.peer).runs_images:
@@ -142,10 +154,11 @@ class SellerChecker:
 
         name = self.make_seller(bid).name
         target, is_confirmed = self.targets[bid.peer], self._options.is_confirmed
-        spec = offer_toolchain(
+        specs = offer_toolchain(
             toolchain, program, name, target, self._consent, self._display, is_confirmed
         )
-        self._environment_packer.tools.append(spec)
+        typed = self._list_tool_names()
+        self._environment_packer.tools += [spec for spec in specs if spec not in typed]
         return True
 
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
@@ -263,7 +276,7 @@ def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem
         reasons = "; ".join(problem.detail for problem in problems)
         # The seller cannot know that a name is a file of the project, and 0.5.0 advises any name.
         if not find_toolchain(program) or os.path.isfile(program):
-            reasons = re.sub(r"; --with \S+ brings it[^;]*", "", reasons)
+            reasons = re.sub(r"; (--with \S+ )+brings it[^;]*", "", reasons)
         remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
             "no-seller",

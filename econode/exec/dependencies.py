@@ -58,10 +58,14 @@ def add_caches(environment: Environment, scope: Scope) -> None:
         environment.variables |= language.cache.variables
 
 
-def find_unrunnable(shipment: Shipment, target: Target) -> str:
-    """Why the compiled parts of the folders of packages would not run at a seller; empty if so."""
+def find_unrunnable(shipment: Shipment, target: Target, has_image: bool = False) -> str:
+    """Why the compiled parts of the folders of packages would not run at a seller; empty if so.
+
+    With an image, the seller's own C library does not matter.
+    """
     is_same_system = (sys.platform, MACHINE) == ("linux", target.machine)
-    if not shipment.scan.dependencies or (is_same_system and read_glibc() <= target.glibc):
+    has_library = has_image or (is_same_system and read_glibc() <= target.glibc)
+    if not shipment.scan.dependencies or (is_same_system and has_library):
         return ""
     for path, entry in shipment.scan.entries.items():
         may_be_compiled = entry.recipe and (entry.mode & 0o100 or _LIBRARY.search(path))

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 from econode.environments.captured import Captured, CarriedPackage
 from econode.environments.capturing import capture
+from econode.environments.program_packages import add_linker
 from econode.errors import Error
 from econode.exec.display import Display
 from econode.exec.link import explain
@@ -103,7 +104,7 @@ class EnvironmentPacker:
 
         try:
             with self._announce_if_slow("asking conda-forge"):
-                return describe_tools(self.tools, target)
+                return describe_tools(add_linker(self.tools), target)
         except Error as error:
             raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
 

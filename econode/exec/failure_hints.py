@@ -20,6 +20,11 @@ _PATH_WORDS = (
 _MISSING_PROGRAM = re.compile(
     rb"(?m): ([\w.+-]+): (?:command )?not found\r?$|^make\S*: ([\w.+-]+): No such file"
 )
+_MISSING_PARTS = {
+    rb"Can't locate \S+\.pm in @INC": "Perl lacks a module; --with perl has the core ones",
+    rb"CMAKE_(MAKE_PROGRAM is|C(XX)?_COMPILER) not set": "the partner has no tools for CMake;"
+    " --with make --with c-compiler --with cxx-compiler brings them",
+}
 _NO_REPOSITORY = re.compile(rb"not a git repository|historystayedhome")
 _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 
@@ -46,6 +51,9 @@ class FailureHints(Notices):
                 yield f"the image has no program {program}"
             elif remedy := suggest_option(program):
                 yield f"the partner has no program {program}; {remedy}"
+        for pattern, remedy in _MISSING_PARTS.items():
+            if not has_image and re.search(pattern, output):
+                yield remedy
         if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
             yield f"git's history did not go. {SEND_HISTORY}"
         if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):

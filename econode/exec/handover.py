@@ -59,7 +59,7 @@ class CommandOptions(TypedDict, total=False):
     time_limit: Annotated[int, msgspec.Meta(ge=1, le=31_536_000)] | None
     env: Mapping[str, str]
     tools: Sequence[str]
-    image: str | None
+    image: Annotated[str, msgspec.Meta(min_length=1)] | None
     root: str | None
     include: Sequence[str]
     outputs: Sequence[str]

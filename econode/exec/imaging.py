@@ -11,7 +11,7 @@ from econode.exec.display import YES, Display
 from econode.exec.environment import Environment
 from econode.exec.options import Options
 from econode.folders.consent import Consent
-from econode.folders.scope import Extra, ExtraKind, is_within
+from econode.folders.scope import Extra, ExtraKind
 from econode.formats.commands.container_paths import REPLACED_ETC_FILES
 from econode.formats.commands.manifest import Entry, Kind
 from econode.images import screening
@@ -20,7 +20,6 @@ from econode.images.flattening import NO_CONTENT
 from econode.images.sources import find_source
 from econode.images.unpacking import BadImage
 from econode.problem import Problem
-from econode.project.ignoring import IGNORE_FILE
 
 _FOLDER = b".image"
 """The folder of the image's tree in the manifest of included files."""
@@ -75,13 +74,8 @@ class ImagePacker:
             return
         image = self.open(machine)
         size = describe_files(sum(entry.kind is Kind.FILE for entry, _ in image.files), image.size)
-        lines = [
-            f"the image {self._source.name} ({size}) goes to {name}, who can read it"
-            for name in new.values()
-        ]
-        if is_within(self.extra.path, consent.widest_root):
-            lines.append(f"it lies in the project, too; name it in {IGNORE_FILE} to send it once")
-        for line in lines:
+        for name in new.values():
+            line = f"the image {self._source.name} ({size}) goes to {name}, who can read it"
             self._display.print_status(line)
         question = "Send the image, also in later versions? [y/N]"
         may_ask = self._display.can_ask()

@@ -212,7 +212,9 @@ class ProjectPacker:
     def _pack_environment(self, bid: CommandBid) -> Environment:
         scope = self.shipment.scope
         target = self._checker.targets[bid.peer]
-        if obstacle := dependencies.find_unrunnable(self.shipment, target):
+        if obstacle := dependencies.find_unrunnable(
+            self.shipment, target, bool(self._options.image)
+        ):
             remedy = (
                 f"choose another partner by --on; or name that folder in {IGNORE_FILE}, and install"
                 " the packages in the command, at a partner that grants the network"

@@ -24,8 +24,8 @@ def offer_toolchain(
     consent: Consent,
     display: Display,
     is_confirmed: bool,
-) -> str:
-    """Return the value for `--with`. Raises Problem if none exists, or the user does not agree."""
+) -> list[str]:
+    """Return the values for `--with`. Raises Problem if none exists, or the user does not agree."""
     home_version = read_home_version(toolchain, os.fsdecode(consent.widest_root))
     try:
         spec, version = _choose_version(toolchain.package, home_version, target)
@@ -35,17 +35,27 @@ def offer_toolchain(
     line = f"{seller} lacks {program}; conda-forge has {toolchain.package} {version}"
     if home_version:
         line += ", as at home" if version == home_version else f", and you have {home_version}"
+    specs = [spec, *toolchain.companions]
+    if toolchain.companions:
+        line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
     with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
         if is_confirmed or history.get(_TOPIC, key) is not None:
             display.print_status_once(f"{line}, so that goes along")
-            return spec
+            return specs
         if display.can_ask():
             display.print_status(line)
             if display.ask("Bring it, also for later runs? [y/N]") in YES:
                 history.put(_TOPIC, {key: b""})
-                return spec
-    raise Problem("seller-failed", line, remedy=f"--with {spec} brings it, and so does --yes")
+                return specs
+    options = " ".join(f"--with {spec}" for spec in specs)
+    raise Problem("seller-failed", line, remedy=f"{options} brings it, and so does --yes")
+
+
+def is_remembered(toolchain: Toolchain, consent: Consent) -> bool:
+    """Whether the user has agreed to bring a toolchain for all later runs."""
+    with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
+        return history.get(_TOPIC, toolchain.package.encode()) is not None
 
 
 def _choose_version(package: str, wanted: str, target: Target) -> tuple[str, str]:

@@ -28,6 +28,8 @@ class UnknownCommit(Exception):
 class Tracked(NamedTuple):
     mode: bytes
     id: bytes
+    is_watched: bool
+    """False if git was told to overlook the file's changes, so `id` may be another content's."""
 
 
 @dataclass(frozen=True)
@@ -38,6 +40,8 @@ class WorkTree:
     changes: dict[bytes, bytes]
     remotes: dict[bytes, bytes]
     has_all_submodules: bool
+    may_be_clean: bool
+    """Whether a change might vanish under one of the filters that were switched off."""
 
 
 @dataclass(frozen=True)
@@ -104,7 +108,9 @@ def read_commit(top: bytes, history: History) -> Commit | None:
     if head.exit_code == 1:
         return None
     fields = dict(zip(PLACEHOLDERS, shown.require().splitlines()[1:], strict=True))
-    shallow, reference = names.require().split()
+    shallow, _, reference = names.require().strip().partition(b"\n")
+    if not reference:
+        raise UnknownCommit("the name HEAD is ambiguous here")
     is_shallow = shallow == b"true"
     # Counting takes seconds in a long history. A shallow one may grow under the same commit.
     if is_shallow or not (count := history.get(_COUNTS_TOPIC, fields["H"])):
@@ -128,12 +134,12 @@ def read_work_tree(top: bytes, known: dict[bytes, WorkTree]) -> WorkTree:
     if top in known:
         return known[top]
     settings, listing = _ask(
-        top, r"config -z --show-scope --get-regexp ^(filter|remote)\.", "ls-files -z --stage"
+        top, r"config -z --show-scope --get-regexp ^(filter|remote)\.", "ls-files -z --stage -v"
     )
-    tracked = {
-        path: Tracked(mode, id_)
-        for mode, id_, path in re.findall(rb"(\d+) (\w+) \d\t([^\0]+)\0", listing.require())
-    }
+    if settings.exit_code != 1:  # that means "none"; git before 2.26 fails, and would hide filters
+        settings.require()
+    found = re.findall(rb"(\S) (\d+) (\w+) \d\t([^\0]+)\0", listing.require())
+    tracked = {path: Tracked(mode, id_, tag == b"H") for tag, mode, id_, path in found}
     entries = re.findall(rb"(\w+)\0([^\n\0]+)\n?([^\0]*)\0", settings.output)
     own_filters = [
         key for scope, key, _ in entries if scope in _OWN_SCOPES and key.startswith(b"filter.")
@@ -156,10 +162,11 @@ def read_work_tree(top: bytes, known: dict[bytes, WorkTree]) -> WorkTree:
         has_all_submodules &= inner.has_all_submodules and path not in changes
         if any(letters != b"??" for letters in inner.changes.values()):
             changes.setdefault(path, b" M")
+    may_be_clean = bool(own_filters) and b" M" in changes.values()
     remotes = {
         match[1]: value
         for _, key, value in entries
         if (match := re.fullmatch(rb"remote\.([\w.-]+)\.url", key))
     }
-    known[top] = WorkTree(tracked, changes, remotes, has_all_submodules)
+    known[top] = WorkTree(tracked, changes, remotes, has_all_submodules, may_be_clean)
     return known[top]

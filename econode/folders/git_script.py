@@ -16,15 +16,24 @@ note() { true 2>/dev/null >>"$own/unanswered/$(case $1 in *[!a-z-]* | '') ;; *) 
 
 # Sets `staged`, `unstaged` and `lines`, which also count the tracked files that this run has changed.
 read_changes() {
+    [ -z "$may_be_clean" ] || note status
+    # `mv`, `cp -p` and `chmod` leave a file's time of modification in the past.
+    moved=$NL$(find "$folder" -name .git -prune -o -type f -cnewer "$start" ! -newer "$start" -print 2>/dev/null)$NL
+    add() { lines="$lines $1 $below$2$NL" unstaged="$unstaged$below$2$NL"; }
     tracked() {
         [ "$1" != - ] || return 0
         file=$folder/$2
         if [ ! -e "$file" ]; then
-            [ -z "$has_all_files" ] || lines="$lines D $below$2$NL" unstaged="$unstaged$below$2$NL"
-        elif [ "$file" -nt "$own/tracked" ] || { [ -e "$start" ] && [ "$file" -nt "$start" ]; }; then
-            sum=$({ printf 'blob %d\0' $(wc -c <"$file") && cat "$file"; } | $hasher) 2>/dev/null
-            [ "${sum%% *}" = "$1" ] || lines="$lines M $below$2$NL" unstaged="$unstaged$below$2$NL"
+            [ -z "$has_all_files" ] || add D "$2"
+            return
         fi
+        case $3$moved in
+        !* | x!* | *"$NL$file$NL"*) ;;
+        *) [ "$file" -nt "$own/tracked" ] || { [ -e "$start" ] && [ "$file" -nt "$start" ]; } || return 0 ;;
+        esac
+        sum=$({ printf 'blob %d\0' $(wc -c <"$file") && cat "$file"; } | $hasher) 2>/dev/null
+        [ -x "$file" ] && mode=x || mode=
+        [ "${sum%% *}$mode" = "$1${3%!}" ] || add M "$2"
     }
     . "$own/tracked"
 }
@@ -37,12 +46,9 @@ rev_parse() {
     style=
     for word; do
         case $word in
-        --short | --short=* | --abbrev-ref | --symbolic-full-name) style=$word ;;
-        esac
-    done
-    for word; do
-        case $word in
-        --verify | --quiet | -q | --short | --short=* | --abbrev-ref | --symbolic-full-name) continue ;;
+        --verify | --quiet | -q) continue ;;
+        --short | --short=*) [ -z "$output" ] || exit $OTHER; style=$word && continue ;;
+        --abbrev-ref | --symbolic-full-name) style=$word && continue ;;
         HEAD | @ | 'HEAD^{commit}' | 'HEAD^0')
             case $style:$word in
             :*) line=$H ;;
@@ -53,7 +59,7 @@ rev_parse() {
             *) line=$reference ;;
             esac ;;
         --show-toplevel) line=$top ;;
-        --show-prefix) line=${here#"$top"}/ && line=${line#/} ;;
+        --show-prefix) line=${here#"$folder"}/ && line=$below${line#/} ;;
         --git-dir | --git-common-dir) [ "$here" = "$folder" ] && line=.git || line=$folder/.git ;;
         --absolute-git-dir) line=$folder/.git ;;
         --is-inside-work-tree) line=true ;;
@@ -188,6 +194,7 @@ compare() {
 
 # MLflow asks whether its script's folder is ignored. Nothing that holds a tracked file is.
 check_ignore() {
+    [ "$1" != -- ] || shift
     [ $# = 1 ] || exit $OTHER
     case $1 in /*) asked=$1 ;; *) asked=$here/$1 ;; esac
     asked=${asked%/.}
@@ -247,7 +254,10 @@ answer_plainly() {
         say "$H"
         while [ $((count -= 1)) != 0 ]; do say '(withheld)'; done
         exit $OTHER ;;
-    'config --get remote.origin.url' | 'config remote.origin.url' | 'remote get-url origin') [ -n "$origin" ] && say "$origin" ;;
+    'config remote.origin.url' | 'config --get remote.origin.url' | 'config --local remote.origin.url' | 'remote get-url origin')
+        [ -n "$has_origin" ] || exit 1
+        [ -n "$origin" ] || exit $OTHER
+        say "$origin" ;;
     'update-index -q --refresh' | 'update-index --refresh -q') ;;
     'submodule update --init' | 'submodule update --init --recursive' | 'submodule update --recursive --init')
         [ -n "$has_all_submodules" ] || exit $OTHER ;;
@@ -301,6 +311,7 @@ elif [ -n "$real" ]; then
     "$real" "$@"
     code=$?
     [ $code != 0 ] || exit 0
+    [ "$command $code" != 'diff 1' ] || exit 1 # it has compared two files outside the repository
     case "$command $*" in diff\ *--no-index* | apply\ * | merge-file\ *) exit $code ;; esac
 fi
 note "$command"

@@ -8,7 +8,7 @@ guesses at a withheld file. The same holds for hashes of withheld files, and of 
 import os
 import re
 import shlex
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 
 from econode.folders.chunking import cut_bytes
@@ -23,20 +23,23 @@ from econode.folders.git_script import SCRIPT
 from econode.folders.history import History
 from econode.folders.repository import find_repository
 from econode.folders.scanning import Scan
-from econode.folders.scope import holds_home, is_within
+from econode.folders.scope import holds_home
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.filtering import Omission
-from econode.project.ignoring import IGNORE_FILE
+from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.secret_files import holds_key
 
-SEND_HISTORY = f"A line !.git in {IGNORE_FILE} sends the whole repository"
+SEND_HISTORY = (
+    f"A line !.git in {IGNORE_FILE} sends the whole repository, if the run has its top folder;"
+    " --with git brings git"
+)
 _WITHHELD = b"(withheld)"
 _UNANSWERED = re.compile(rb"(?:.*/)?\.git/econode/unanswered/([a-z-]{1,40})", re.DOTALL)
 _CONFIG = (
     b"[core]\nrepositoryformatversion = 1\nbare = false\n[extensions]\nhistorystayedhome = 1\n"
 )
 """git and its libraries refuse a repository with an unknown extension, and so cannot misread it."""
-_PLAIN_URL = re.compile(rb"(\w+://)?(?:(git@)|[^/]*@)?([\w.~/:+-]+)")
+_PLAIN_URL = re.compile(rb"(\w+://)?(?:(git@)|[^/]*@)?([\w.~/:+%-]+)")
 """Matches an address without a query. Its user may be a token, so only `git` is kept."""
 
 
@@ -76,21 +79,24 @@ def list_repositories(root: bytes, scan: Scan) -> dict[bytes, bytes]:
     tops = {
         folder: os.path.join(root, folder).rstrip(b"/")
         for folder in sorted(folders)
-        if not is_within(folder, b"/", *scan.dependencies, *scan.links)
+        if not folder.startswith(b"/")
     }
     outer = find_repository(root)
     return {b"": outer, **tops} if outer not in (b"", root) and not holds_home(outer) else tops
 
 
-def make_stand_ins(root: bytes, scan: Scan, history: History, has_all_files: bool) -> StandIns:
+def make_stand_ins(
+    root: bytes, scan: Scan, history: History, has_all_files: bool, overlaid: Collection[bytes] = ()
+) -> StandIns:
     """Unless a run `has_all_files` of the scan, a missing one does not make its tree dirty.
 
+    Held results stand at the `overlaid` paths.
     Either all repositories get a stand-in or none, since git would take an outer one for an inner.
     """
     stand_ins = StandIns()
     work_trees: dict[bytes, WorkTree] = {}
     for folder, top in list_repositories(root, scan).items():
-        if scan.left.get(folder + b".git") is Omission.IGNORED:
+        if _is_ignored(root, folder, scan):
             return StandIns(obstacle=f"{IGNORE_FILE} names .git")
         try:
             if (commit := read_commit(top, history)) is None:
@@ -112,13 +118,22 @@ def make_stand_ins(root: bytes, scan: Scan, history: History, has_all_files: boo
         stand_ins.add_file(own + b"answers", b"".join(lines))
         # The script hashes only the files that are newer than this list.
         newest_ns = max((entry.modified_ns for entry in sent.values()), default=0)
-        stand_ins.add_file(own + b"tracked", _list_tracked(work_tree, sent, below), at_ns=newest_ns)
+        doubtful = {below + path[len(folder) :] for path in overlaid if path.startswith(folder)}
+        tracked = b"".join(_list_tracked(work_tree, sent, below, doubtful))
+        stand_ins.add_file(own + b"tracked", tracked, at_ns=newest_ns)
         stand_ins.add_file(own + b"bin/git", SCRIPT, 0o755)
         stand_ins.add_folder(own + b"unanswered")
         stand_ins.programs = stand_ins.programs or own + b"bin"
     if b":" in root + stand_ins.programs and stand_ins.programs:
         return StandIns(obstacle="its path has a colon, which cannot stand in PATH")
     return stand_ins
+
+
+def _is_ignored(root: bytes, folder: bytes, scan: Scan) -> bool:
+    """The scan has not seen a repository that begins above the root."""
+    if (omission := scan.left.get(folder + b".git")) is not None:
+        return omission is Omission.IGNORED
+    return load_ignore_rules(root).judge(root + b"/.git", True) is Verdict.IGNORED
 
 
 def _add_repository(stand_ins: StandIns, git: bytes, commit: Commit, work_tree: WorkTree) -> None:
@@ -159,6 +174,8 @@ def _list_answers(
         "git_version": commit.git_version,
         "hasher": b"sha1sum" if len(commit.fields["H"]) == 40 else b"sha256sum",
         "origin": _list_remotes(work_tree).get(b"origin", b""),
+        "has_origin": b"1" * (b"origin" in work_tree.remotes),
+        "may_be_clean": b"1" * work_tree.may_be_clean,
         "has_all_submodules": b"1" * work_tree.has_all_submodules,
         "lines": _render_status(tracked),
         "untracked": _render_status(change for change in changes if change[0] == b"??"),
@@ -171,14 +188,19 @@ def _render_status(changes: Iterable[tuple[bytes, bytes]]) -> bytes:
     return b"".join(b"%b %b\n" % (letters, _spell(path, b" " in path)) for letters, path in changes)
 
 
-def _list_tracked(work_tree: WorkTree, sent: Mapping[bytes, Entry], below: bytes) -> bytes:
-    """A line for each tracked file that goes, with its hash if that is the sent content's."""
-    return b"".join(
-        b"tracked %b %b\n"
-        % (b"-" if path in work_tree.changes else entry.id, _quote(path[len(below) :]))
-        for path, entry in work_tree.tracked.items()
-        if entry.mode.startswith(b"100") and path in sent and sent[path].kind is Kind.FILE
-    )
+def _list_tracked(
+    work_tree: WorkTree, sent: Mapping[bytes, Entry], below: bytes, doubtful: Collection[bytes]
+) -> Iterator[bytes]:
+    """A line for each tracked file that goes, with its hash if that is the sent content's.
+
+    Its third word has `x` for an executable file, and `!` for one that must be hashed anyway.
+    """
+    for path, entry in work_tree.tracked.items():
+        if entry.mode.startswith(b"100") and path in sent and sent[path].kind is Kind.FILE:
+            is_as_sent = entry.is_watched and work_tree.changes.get(path, b"  ")[1:] == b" "
+            flags = b"x" * bool(sent[path].mode & 0o100) + b"!" * (path in doubtful)
+            words = entry.id if is_as_sent else b"-", path[len(below) :], flags
+            yield b"tracked %b\n" % b" ".join(map(_quote, words))
 
 
 def _quote(value: bytes) -> bytes:

@@ -101,7 +101,22 @@ def scan_project(project: Project, scope: Scope, make_meter: MakeMeter = show_no
     scanner.list_all()
     scan = scanner.read_all(make_meter)
     project.save_index(scan.entries, scan.included, scan.left)
+    for name in scope.list_paths(ExtraKind.IMAGE):
+        _withhold_image(scan, scope, name)
     return scan
+
+
+def _withhold_image(scan: Scan, scope: Scope, name: bytes) -> None:
+    """An image's own layers hold all that its flattened tree leaves out. `name` may have a tag."""
+    for location in (name, name.partition(b":")[0], name.rpartition(b":")[0]):
+        path = scope.to_relative(location) if is_within(location, scope.root) else location
+        entries = scan.included if path.startswith(b"/") else scan.entries
+        if location.startswith(b"/") and path in entries:
+            for found in (entries, scan.left, scan.wanted):
+                for inner in [inner for inner in found if is_within(inner, path)]:
+                    del found[inner]
+            scan.left[path] = Omission.IMAGE
+            return
 
 
 @contextmanager

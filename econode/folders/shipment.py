@@ -60,13 +60,15 @@ def pack(
     with project.history.lock_folder():  # else the scan could see half of a delivery
         scan = scan_project(project, scope, make_meter)
         continuation = find_continuation(project, scan, seller)
-    git = _stand_in_for_git(project, scope, scan, git_view)
+    git = _stand_in_for_git(project, scope, scan, git_view, continuation.overlay)
     terms = make_terms(scope, scan, may_replace_data, git_view if git.programs else GitView.NONE)
     baseline = Baseline(terms, scan.entries, continuation.overlay, continuation.sets)
     return Shipment(project, scope, scan, continuation, baseline, git)
 
 
-def _stand_in_for_git(project: Project, scope: Scope, scan: Scan, view: GitView) -> StandIns:
+def _stand_in_for_git(
+    project: Project, scope: Scope, scan: Scan, view: GitView, overlaid: Collection[bytes]
+) -> StandIns:
     if b".dvc/config" in scan.entries and b".git" in scan.left:
         # DVC refuses to start outside a git repository, but needs none of its content.
         stand_ins = StandIns(obstacle="DVC needs a whole repository, and gets an empty one")
@@ -74,7 +76,7 @@ def _stand_in_for_git(project: Project, scope: Scope, scan: Scan, view: GitView)
             stand_ins.add_file(path, content)
         return stand_ins
     if view is not GitView.NONE:
-        return make_stand_ins(scope.root, scan, project.history, view is GitView.WHOLE)
+        return make_stand_ins(scope.root, scan, project.history, view is GitView.WHOLE, overlaid)
     if list_repositories(scope.root, scan):
         return StandIns(obstacle="a partner has an older release")
     return StandIns()

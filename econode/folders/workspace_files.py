@@ -119,7 +119,7 @@ class WorkspaceFiles:
         stamps = self._read_git_stamps(notes.scope, scan)
         is_git_stale = entries or stamps is None or stamps != notes.git_stamps
         if is_git_stale and baseline.terms.git_view is not GitView.NONE:
-            git = make_stand_ins(notes.scope.root, scan, self._history, has_all_files=True)
+            git = make_stand_ins(notes.scope.root, scan, self._history, True, baseline.overlay)
             entries += _compare_stand_ins(notes.git, git.entries)
         withheld = {x: scan.left[x] for x in scan.left.keys() - baseline.terms.withheld}
         return Edits(entries, withheld, scan, git, stamps)

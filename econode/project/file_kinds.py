@@ -42,7 +42,7 @@ _DATA_SUFFIX = _compile_suffix_pattern("""
     log out err dat data csv tsv psv tab jsonl ndjson srt vtt pdf xlsx ods docx odt pptx
     parquet pq feather arrow ipc orc avro msgpack cbor sqlite3? db duckdb dta sav arff
     np[yz] h5 h5ad hdf5? nc4? fits mat mtx grib2? safetensors gguf onnx tfrecords? graphml gml
-    png jpe?g jp2 jxl gif bmp tiff? webp avif heic ico svg p[bgpn]m exr hdr dng raw dcm nii nrrd
+    png jpe?g jp2 jxl gif bmp tiff? webp avif heic ico svg p[bgpn]m exr hdr dng raw dcm nii nrrd tga
     wav flac mp3 ogg opus m4a aac aiff? midi? mp4 m4v mkv webm avi mov mpe?g ogv
     geojson gpkg shp shx dbf prj kml gpx la[sz] ply stl obj glb gltf pcd vt[kuip]
     fa fasta fastq fq [sb]am bai vcf bed gff3? gtf pdb cif sdf mol2? smi xyz dcd xtc

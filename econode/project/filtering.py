@@ -57,6 +57,7 @@ class Omission(Enum):
     ENDLESS_LINK = "it is a link to a home directory, or to a folder above itself"
     TOO_LONG = "its path is too long"
     OWN_OUTPUT = "this command's output goes there"
+    IMAGE = "it is the image, which goes without its secrets"
     SPECIAL = "it is no regular file"
 
 

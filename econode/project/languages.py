@@ -9,6 +9,8 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
+from econode.formats.commands.container_paths import HOME
+
 _CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
 _CRATES_IO_FOLDERS = ("index.crates.io-1949cf8c6b5b557f", "index.crates.io-6f17d22bba15001f")
 """How cargo names crates.io in its cache: since release 1.85, and before."""
@@ -90,14 +92,19 @@ _CARGO = Cache(
         for kind in ("cache", "index")
         for folder in _CRATES_IO_FOLDERS
     ),
-    {"CARGO_NET_OFFLINE": "true"},
+    {"CARGO_NET_OFFLINE": "true", "CARGO_HOME": f"{HOME}/.cargo"},  # an image may set another
 )
 _GO = Cache(
     "go.sum",
     _list_go_modules,
     (("proxy", _GO_PROXY),),
     # Without -modcacherw, Go's unpacked modules could not be deleted.
-    {"GOPROXY": f"file://{_GO_PROXY}", "GOFLAGS": "-modcacherw", "GOTOOLCHAIN": "local"},
+    {
+        "GOPROXY": f"file://{_GO_PROXY}",
+        "GOFLAGS": "-modcacherw",
+        "GOTOOLCHAIN": "local",
+        "GOMODCACHE": f"{HOME}/go/pkg/mod",
+    },
 )
 LANGUAGES = (
     Language("node", folder=b"node_modules"),

@@ -4,11 +4,14 @@ import os
 import shlex
 import shutil
 import subprocess
+import venv
 
 import pytest
 
 from econode.folders.baseline import GitView
+from econode.machine.package_index import find_uv
 from tests.features.exec.trips import Trip, shell
+from tests.system import namespaces
 
 GIT = "git -c user.name=ann -c user.email=ann@example.invalid -c protocol.file.allow=always"
 START = f"""git init -q -b trunk .; mkdir src; echo 1 >src/a.py; echo 2 >'b c.txt'
@@ -32,7 +35,8 @@ describe; describe --tags; describe --always --dirty; describe --tags --abbrev=0
 describe --dirty=+ --tags --long --abbrev=40 --match '*[0-9]*'; describe --tags --exact-match HEAD
 -c log.showsignature=false log -1 --format=%H:%ct; log -n 1 HEAD '--pretty=format:%h %cI%n%as.'
 show -s --format=%ci HEAD; status --porcelain; status -s -uno; diff --quiet; diff --name-only
-diff --cached --quiet; diff-index --quiet HEAD --; check-ignore src
+diff --cached --quiet; diff-index --quiet HEAD --; check-ignore -- src
+rev-parse HEAD --abbrev-ref HEAD; config --local remote.origin.url
 config --get remote.origin.url""".replace("\n", "; ").split("; ")
 UNKNOWN = "log", "log -1 --format=%an", "ls-files", "tag", "rev-parse HEAD~", "show HEAD:src/a.py"
 TOOLS = "sh", "cat", "wc", "sort", "find", "sha1sum"
@@ -106,6 +110,7 @@ def test_other_repositories_get_the_real_git(tmp_path):
     [
         ("echo 2 >'b c.txt'", GitView.WHOLE, ""),
         ("echo 9 >src/a.py", GitView.WHOLE, " M src/a.py\n"),
+        ("touch src/a.py; chmod +x src/a.py", GitView.WHOLE, " M src/a.py\n"),
         ("rm src/a.py", GitView.WHOLE, " D src/a.py\n"),
         ("rm src/a.py", GitView.INPUTS, ""),
     ],
@@ -121,12 +126,13 @@ def test_the_runs_own_changes_count(tmp_path, change, view, status):
 
 def test_no_history_credential_or_hash_of_a_withheld_file_goes(tmp_path):
     script = f"""echo PIN=1234 >.env; echo old >notes.txt; git add -A; {GIT} commit -qm third
+    git update-index --skip-worktree src/a.py; echo cleaned >src/a.py
     echo new >notes.txt; echo x >diary.txt; echo diary.txt >.econodeignore
     git remote add origin https://ann:hunter2@example.invalid/study.git
     git remote add other 'https://example.invalid/x?token=hunter2'
     git config http.extraheader 'Authorization: hunter2'"""
     trip = make_trip(tmp_path, script)
-    names = "HEAD~ HEAD^{tree} HEAD:.env HEAD:notes.txt"
+    names = "HEAD~ HEAD^{tree} HEAD:.env HEAD:notes.txt HEAD:src/a.py"
     hashes = shell(trip.home, f"git rev-parse {names}").split()
     sent = read_all(trip.there / ".git")
     for private in (*hashes, "hunter2", "ann@", "words", "diary", ".env"):
@@ -143,6 +149,21 @@ def test_a_subfolder_and_a_submodule_name_their_own_commits(tmp_path):
         for question in ("rev-parse HEAD", "describe --always --dirty", "status --porcelain"):
             at_home = ask(trip.home / "src" / within, question, os.environ["PATH"])
             assert ask_there(trip, question, within) == at_home
+
+
+def test_a_linked_repository_names_its_own_commit(tmp_path):
+    trip = make_trip(
+        tmp_path,
+        "git clone -q . ../lib; git -C ../lib checkout -q @~; ln -s ../lib .",
+        include="lib",
+    )
+    question = "-C lib rev-parse HEAD"
+    assert ask_there(trip, question) == ask(trip.home, question, os.environ["PATH"])
+
+
+def test_a_subfolder_can_keep_its_commit_at_home(tmp_path):
+    trip = make_trip(tmp_path, "echo .git >src/.econodeignore", within="src")
+    assert not trip.job.shipment.git.entries
 
 
 def test_a_strangers_configuration_runs_nothing_at_home(tmp_path):
@@ -164,6 +185,7 @@ def test_a_strangers_configuration_runs_nothing_at_home(tmp_path):
     [
         ("", GitView.NONE, "older release"),
         ("echo .git >.econodeignore", GitView.WHOLE, "names .git"),
+        ("git update-ref refs/tags/HEAD trunk", GitView.WHOLE, "ambiguous"),
         ("echo damaged >.git/index", GitView.WHOLE, "git fails here"),
         ("mkdir .dvc; touch .dvc/config; git add -A", GitView.WHOLE, "DVC"),
     ],
@@ -182,3 +204,28 @@ def test_a_repository_that_goes_whole_needs_no_stand_in(tmp_path):
     trip = make_trip(tmp_path, "echo '!.git' >.econodeignore")
     assert not trip.job.shipment.git.entries
     assert "commit" not in trip.screen.read()
+
+
+TRACKERS = "mlflow-skinny==3.19.0 sacred==0.8.7 setuptools_scm==10.3.4 setuptools<80"
+RECORD = """
+import os, sacred, setuptools_scm
+from mlflow.tracking.context.git_context import GitRunContext
+print(setuptools_scm.get_version(), GitRunContext().tags())
+print(sacred.Experiment("x").get_experiment_info()["repositories"])
+"""
+
+
+@pytest.mark.full
+@pytest.mark.timeout(600)  # it downloads the trackers
+def test_real_trackers_record_what_they_do_at_home(tmp_path):
+    namespaces.require()
+    venv.create(folder := tmp_path / "trackers", symlinks=True)
+    subprocess.run([find_uv(), "pip", "install", "-qp", folder, *TRACKERS.split()], check=True)
+    python = f"MLFLOW_DISABLE_TELEMETRY=true {shutil.which('unshare')} --net {folder}/bin/python"
+    for state in ("clean", "at a tag", "edited"):
+        script = f"{STATES[state]}; git remote add origin https://example.invalid/a || true"
+        trip = make_trip(tmp_path, f"{script}; echo {shlex.quote(RECORD)} >src/record.py")
+        question = f"version >/dev/null && {python} src/record.py"
+        at_home = ask(trip.home, question, os.environ["PATH"])
+        assert shell(trip.home, "git rev-parse HEAD").strip() in at_home[0].splitlines()[0]
+        assert ask_there(trip, question, has_git=False) == at_home

@@ -15,11 +15,13 @@ from econode.exec.environment import Environment
 from econode.exec.imaging import ImagePacker
 from econode.exec.options import Options
 from econode.folders.consent import Consent
+from econode.folders.scanning import scan_project
+from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Kind
 from econode.images import unpacking
 from econode.problem import Problem
 from tests.containers.images import link, list_parts, make_layer, write_layout, write_parts
-from tests.features.exec.trips import Screen
+from tests.features.exec.trips import Screen, Trip, shell
 
 FOLDER = {"type": tarfile.DIRTYPE}
 BASE = make_layer(
@@ -173,10 +175,12 @@ def test_podman_and_its_archives_give_the_same_tree(tmp_path, monkeypatch):
 
 
 def test_secrets_stay_and_are_named(tmp_path):
-    public = {"PATH": "/nix/store/" + "a1" * 16, "GPG_KEY": "A0" * 20, "USE_AUTH": "1"}
+    public = {"PATH": f"/usr/{'a1' * 16}/bin:" * 30 + ".", "GPG_KEY": "A0" * 20, "USE_AUTH": "1"}
     public |= {"PYTHON_SHA256": "a0" * 32, "TOKEN_FILE": "/run/token"}
-    private = {"HF_TOKEN": "abc", "DATABASE": "postgres://ann:pw@db/x", "X": "/Q7" + "a1B" * 12}
-    files = ("root/.ssh/config", "home/ann/.netrc", "app/.env", "app/run.py", "usr/test/id_rsa")
+    private = {"HF_TOKEN": "abc", "DATABASE": "postgres://ann:pw@db/x", "X": "/q7" + "a1B" * 12}
+    private["COMMIT_TOKEN"] = "a0" * 20
+    files = ("root/.ssh/config", "home/ann/.netrc", "app/.env", "app/.git/x", "app/secrets.yaml")
+    files += ("app/run.py", "app/secrets.py", "usr/test/id_rsa")
     image = write_layout(
         tmp_path / "image",
         make_layer(*((name, b"x") for name in files)),
@@ -185,10 +189,22 @@ def test_secrets_stay_and_are_named(tmp_path):
         Entrypoint=["python", "run.py", "-v"],
     )
     environment = pack(image, screen := Screen())
-    assert (environment.variables, set(read_files(environment))) == (public, set(files[3:]))
+    assert (environment.variables, set(read_files(environment))) == (public, set(files[5:]))
     assert environment.entry_point == ("python", "/app/run.py", "-v")
-    assert "secrets: DATABASE, HF_TOKEN, X." in (text := screen.read())
+    assert "secrets: COMMIT_TOKEN, DATABASE, HF_TOKEN, X." in (text := screen.read())
     assert "secrets: /root/.ssh, /home/ann/.netrc, /app/.env" in text
+
+
+@pytest.mark.parametrize("name", ["image", "image.tar:latest"])
+def test_an_image_in_the_project_does_not_go_with_it(tmp_path, name):
+    trip = Trip(tmp_path, "echo 1 >a.txt")
+    write_layout(trip.home / "image", BASE)
+    shell(trip.home, "tar -C image -cf image.tar .")
+    with open_packer(trip.home / name, Screen()) as packer:
+        scope = Scope(bytes(trip.home), bytes(trip.home), frozenset([packer.extra]))
+    scan = scan_project(trip.open_project(scope.root), scope)
+    tops = {path.split(b"/")[0].decode() for path in scan.entries}
+    assert tops == {"a.txt", "image", "image.tar"} - {name.partition(":")[0]}
 
 
 def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):

@@ -10,6 +10,7 @@ import trio
 
 from crdt.facts.tasks import FileRef
 from econode.environments.conda_solving import describe_tools
+from econode.environments.program_packages import add_linker
 from econode.errors import Error
 from econode.exec import award, transfer
 from econode.exec.auction import find_obstacle, make_offer
@@ -182,7 +183,7 @@ class CommandOrders:
         target = read_target(bid.machine, terms)
         try:
             return await trio.to_thread.run_sync(
-                describe_tools, order.tools, target, limiter=self._threads
+                describe_tools, add_linker(order.tools), target, limiter=self._threads
             )
         except Error as error:
             raise Problem(error.type, error.detail, remedy=error.remedy) from None

@@ -211,6 +211,8 @@ def _exec(
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
     if not (command[0] if command else forget or (image and each is None)):
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
+    if image == "":
+        raise typer.BadParameter("expected an image's name or path, got none", param_hint="--image")
     if image and (tools or forget):
         raise typer.BadParameter("--image has its own programs: leave out --with and --forget")
     if each is None and all_inputs:
