@@ -19,9 +19,11 @@ _LAST_OUTPUT_SECONDS = 30.0
 class Forwarder:
     """Takes the local ports at once, so that a clash is known before anything is paid."""
 
+    _slots = threading.Semaphore(STREAMS_MAX)
+    """All of a program's ports share these, as they share the seller's limit."""
+
     def __init__(self, pairs: Sequence[PortPair], cleanup: ExitStack) -> None:
         self._listeners = {pair: cleanup.enter_context(_listen(pair)) for pair in pairs}
-        self._slots = threading.Semaphore(STREAMS_MAX)
         for listener in self._listeners.values():
             cleanup.callback(_stop_listening, listener)
         self._downloads: set[Future[None]] = set()

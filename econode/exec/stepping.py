@@ -28,7 +28,7 @@ from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER, Omission
 
-_SCANS_MAX = 3
+_ATTEMPTS_MAX = 4
 _UNNAMED = (Omission.EDITOR, Omission.IGNORED, Omission.ENVIRONMENT)
 
 
@@ -60,7 +60,7 @@ class Step:
         self._is_over = threading.Event()
 
     def send_signal(self, number: int, timeout_s: float) -> bool:
-        """Whether the signal has reached the step, which must have started."""
+        """Whether the signal has reached the step. It does not before the start."""
         return self._command.send_signal(number, timeout_s, self._number)
 
     def run(self, options: StepOptions, on_start: Callable[[], None]) -> int:
@@ -95,33 +95,41 @@ class Step:
         if self._files is None:
             return self._ask_until_started(request)
         with self._files.lock():
-            for _ in range(_SCANS_MAX - 1):
+            for _ in range(_ATTEMPTS_MAX - 1):
                 with suppress(FileChanged):
-                    return self._start_with_edits(self._files, request)
-            return self._start_with_edits(self._files, request)
+                    if progress := self._start_with_edits(self._files, request, is_last=False):
+                        return progress
+                    request = replace(request, overwrites=True)
+            if progress := self._start_with_edits(self._files, request, is_last=True):
+                return progress
+        raise self._seller.make_problem("it refuses the edits")
 
     def _ask_until_started(self, request: StartStep) -> StepProgress:
         while not (progress := self._seller.ask(request, StepProgress)).has_started:
             if not progress.is_known:
                 raise CommandForgotten(self._seller)
-            if progress.conflicts and not request.overwrites:
+            if progress.conflicts:
                 break
             if progress.phase:
                 self._display.print_status_once(f"{self._seller.name}: {progress.phase}")
         return progress
 
-    def _start_with_edits(self, files: WorkspaceFiles, request: StartStep) -> StepProgress:
+    def _start_with_edits(
+        self, files: WorkspaceFiles, request: StartStep, is_last: bool
+    ) -> StepProgress | None:
+        """None after a conflict. The workspace's versions have then come home, and may be replaced.
+
+        The last attempt also replaces later ones, since some process keeps writing the file.
+        """
         edits = files.plan()
         recipe, chunks = self._upload(files, edits)
-        _, known = files.read_position()
+        known = None if is_last and request.overwrites else files.read_position()[1]
+        files.note_sending(edits)
         request = replace(request, edits=recipe, chunks=chunks, known_changes=known)
         if not (progress := self._ask_until_started(request)).has_started:
-            # The workspace's versions come home first, so that overwriting them loses nothing.
+            files.note_refused(edits)
             self._deliver(files, progress)
-            _, known = files.read_position()
-            progress = self._ask_until_started(
-                replace(request, overwrites=True, known_changes=known)
-            )
+            return None
         replaced = files.commit(edits)
         self._turn, self._known = files.read_position()
         paths = {held.entry.path for held in replaced}
@@ -181,7 +189,8 @@ class Step:
 
     def _finish(self, files: WorkspaceFiles, progress: StepProgress) -> None:
         with files.lock():
-            if files.read_position()[0] != self._turn:  # another step has come between
+            # Another step has come between, or the seller could not collect the changes.
+            if files.read_position()[0] != self._turn or progress.changes is None:
                 progress = StepProgress(True, changes=self._command.find_changes(None))
             self._deliver(files, progress)
         self._display.summary.folder = files.project.folder
@@ -205,12 +214,12 @@ class Step:
 
 def run_attended(step: Step, options: StepOptions, display: Display, job: str) -> int:
     """Run a step on this process's own streams. Its signals, and its end, reach the step."""
+    display.forward_signal = step.send_signal
     has_started = threading.Event()
     interrupts = 0
 
     def on_start() -> None:
         has_started.set()
-        display.forward_signal = step.send_signal
         display.announce_attended(job)
 
     def on_interrupt(*_: object) -> None:

@@ -15,7 +15,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from econode.folders.baseline import Baseline, GitView, load_baseline, load_terms, make_terms
-from econode.folders.chunking import Stamp, make_stamp
+from econode.folders.chunking import Stamp, cut_bytes, make_stamp
 from econode.folders.delivery import Delivery
 from econode.folders.git_stand_in import StandIns, list_repositories, make_stand_ins
 from econode.folders.held import Held, HeldResults
@@ -27,7 +27,7 @@ from econode.folders.scanning import Scan, scan_project
 from econode.folders.scope import Scope, is_within
 from econode.folders.shipment import Shipment
 from econode.folders.staging import Download
-from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.manifest import Entry, Kind, encode_manifest
 from econode.problem import Problem
 from econode.project.filtering import Omission
 from econode.project.policy import Hold
@@ -45,6 +45,8 @@ class _Notes(msgspec.Struct):
     recipe: bytes = b""
     changes: dict[bytes, Entry] = {}
     """The workspace's changes as they were last delivered, and the recipe of their manifest."""
+    pending: set[bytes] = set()
+    """The paths of edits that were sent, but not confirmed. The workspace may have any version."""
     turn: int = 0
     """Counts edits and deliveries. Changes that were collected in an earlier turn are stale."""
 
@@ -58,6 +60,8 @@ class Edits:
     scan: Scan
     git: StandIns
     git_stamps: list[Stamp] | None
+    pending: set[bytes]
+    """Those paths that an earlier step has left unconfirmed."""
 
 
 def note_workspace(shipment: Shipment, job: str) -> None:
@@ -115,14 +119,18 @@ class WorkspaceFiles:
             for path in (sent.keys() | placed.keys()) - scan.entries.keys()
             if placed.get(path) != b"" and not os.path.lexists(self.project.prefix + path)
         ]
+        doubtful = notes.pending - {entry.path for entry in entries} - notes.git.keys()
+        entries += [scan.entries.get(path) or Entry(path, Kind.DELETED) for path in doubtful]
         git = StandIns(notes.git)
         stamps = self._read_git_stamps(notes.scope, scan)
-        is_git_stale = entries or stamps is None or stamps != notes.git_stamps
+        is_git_stale = entries or notes.pending or stamps is None or stamps != notes.git_stamps
         if is_git_stale and baseline.terms.git_view is not GitView.NONE:
             git = make_stand_ins(notes.scope.root, scan, self._history, True, baseline.overlay)
-            entries += _compare_stand_ins(notes.git, git.entries)
+            known = {path: x for path, x in notes.git.items() if path not in notes.pending}
+            entries = [entry for entry in entries if entry.path not in git.entries]
+            entries += _compare_stand_ins(known, git.entries)
         withheld = {x: scan.left[x] for x in scan.left.keys() - baseline.terms.withheld}
-        return Edits(entries, withheld, scan, git, stamps)
+        return Edits(entries, withheld, scan, git, stamps, notes.pending)
 
     def _read_git_stamps(self, scope: Scope, scan: Scan) -> list[Stamp] | None:
         stamps = []
@@ -137,6 +145,17 @@ class WorkspaceFiles:
     def open_chunks(self, edits: Edits) -> LocalChunks:
         return LocalChunks(self.project.prefix, edits.entries, edits.scan.links, edits.git.chunks)
 
+    def note_sending(self, edits: Edits) -> None:
+        if edits.entries:
+            notes = self._load()
+            notes.pending = {entry.path for entry in edits.entries}
+            self._save(notes)
+
+    def note_refused(self, edits: Edits) -> None:
+        notes = self._load()
+        notes.pending = edits.pending
+        self._save(notes)
+
     def commit(self, edits: Edits) -> list[Held]:
         """Record that the workspace has taken the edits. Returns its versions that they replace."""
         notes = self._load()
@@ -148,6 +167,8 @@ class WorkspaceFiles:
             self._history.forget(name_placed_topic(self._job), paths)
             replaced = self._set_aside(paths, f"{self._job}/{notes.turn}")
         notes.changes = {x: entry for x, entry in notes.changes.items() if x not in paths}
+        notes.recipe, _ = cut_bytes(encode_manifest(notes.changes.values()))
+        notes.pending = set()
         notes.git = edits.git.entries
         notes.git_stamps = edits.git_stamps
         self._save(notes)

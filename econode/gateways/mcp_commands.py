@@ -57,6 +57,8 @@ class _Followed:
     step: str = ""
     """The end of a step's id, such as `-3`."""
     command: AsyncCommand | None = None
+    lost_call: object = None
+    """The arguments of a call that has ended without naming the job, as by a client's time-out."""
     notes: list[str] = field(default_factory=list)
     transcript: Transcript = field(default_factory=Transcript)
     summary: Summary | None = None
@@ -77,8 +79,6 @@ class CommandTools:
         self.folder = os.path.realpath(folder)
         self._partners = ",".join(partners)
         self._jobs: list[_Followed] = []
-        self._unreported: dict[object, _Followed] = {}
-        """The jobs whose call has ended without naming them, by that call's arguments."""
         self._latest: _Followed | None = None
         self._step_numbers = count(1)
         self._workspace: _Followed | None = None
@@ -138,15 +138,21 @@ class CommandTools:
             raise Error("invalid-request", "a step has its job's container", remedy=remedy)
         arguments = command, budget, cores, memory, tuple(tools), detach, workspace, inside
         until = anyio.current_time() + (0 if detach else wait_seconds)
-        if (job := self._unreported.get(arguments)) is None:
-            if workspace or inside:
-                begin = partial(self._start_step, command, inside, options)
-                job = self._follow(_Followed(step=f"-{next(self._step_numbers)}"), begin)
-            else:
-                job = self._follow(_Followed(), partial(self._start, command, options, detach))
-        # A client that times out cancels the call. The command goes on, and can still be found.
-        self._unreported[arguments] = self._latest = job
-        return await self._report(job, until, None)
+        job = self._latest
+        if job and job.lost_call == arguments and not job.has_ended.is_set():
+            job.notes.append("this is the run of your last call, which has the files of that time")
+        elif workspace or inside:
+            begin = partial(self._start_step, command, inside, options)
+            job = self._follow(_Followed(step=f"-{next(self._step_numbers)}"), begin)
+        else:
+            job = self._follow(_Followed(), partial(self._start, command, options, detach))
+        self._latest = job
+        job.lost_call = None
+        try:
+            return await self._report(job, until, None)
+        except (anyio.get_cancelled_exc_class(), Error):
+            job.lost_call = arguments  # the command goes on, and can still be found
+            raise
 
     async def _spawn(self, request: dict[str, Any]) -> AsyncCommand:
         streams = {"cwd": self.folder, "stdin": DEVNULL, "stdout": PIPE, "stderr": STDOUT}
@@ -260,7 +266,6 @@ class CommandTools:
                 detail = f"{JOBS_MAX} commands are running"
                 raise Error("too-many", detail, remedy="wait for one, or cancel one")
             self._jobs.remove(ended)
-            self._note_reported(ended)
         self._jobs.append(job)
         self._tasks.start_soon(self._attend, job, partial(begin, job))
         return job
@@ -291,10 +296,9 @@ class CommandTools:
             with anyio.move_on_after(until - anyio.current_time()):
                 await job.has_ended.wait()
         if job.error is not None:
-            self._note_reported(job)
             raise job.error
         summary = job.summary or await self._describe_running(job.id)
-        self._note_reported(job)
+        job.lost_call = None
         has_begun = (
             (summary.cost and not job.step)
             or job.transcript.length
@@ -307,9 +311,6 @@ class CommandTools:
         result.job += job.step
         result.notes += job.notes
         return result
-
-    def _note_reported(self, job: _Followed) -> None:
-        self._unreported = {key: x for key, x in self._unreported.items() if x is not job}
 
     async def _describe_running(self, job: str) -> Summary:
         summary = Summary(job, running=True)

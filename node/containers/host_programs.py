@@ -21,7 +21,6 @@ ENV = "/usr/bin/env"
 NICE = "/usr/bin/nice"
 COPY = "/bin/cp"
 REMOVE = "/bin/rm"
-REMOVE_FOLDER = "/bin/rmdir"
 _LIBRARY = re.compile(r"(?m)^\s*(?:(\S+) => )?(/\S+) \(0x")
 """Matches a line of `ldd`: `libc.so.6 => /lib/libc.so.6 (0x7f00)`, or the loader's path alone."""
 _DRIVER_LIBRARY = re.compile(
@@ -50,9 +49,7 @@ def _read_output(*command: str) -> str:
 @cache
 def list_start_files() -> tuple[Mount, ...]:
     """The programs that the node's scripts use, with their libraries. Blocks; raises RunFailed."""
-    programs = list(
-        filter(has_program, (SHELL, ENV, NICE, COPY, REMOVE, REMOVE_FOLDER, find_setsid()))
-    )
+    programs = list(filter(has_program, (SHELL, ENV, NICE, COPY, REMOVE, find_setsid())))
     paths = {os.path.basename(program): program for program in programs}
     for program in programs:
         for name, path in _LIBRARY.findall(_read_output("ldd", program)):

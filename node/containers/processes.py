@@ -103,12 +103,18 @@ class Processes:
             finally:
                 os.close(descriptor)
 
-    def signal_group(self, member: int, number: int, spared: int = _INIT_PID) -> None:
+    def signal_group(self, member: int, number: int) -> None:
         """Signal the process group of a `member`. Raises OSError if that is gone."""
         group = self.read(member).group
-        for process in list(self.list_all()):
-            if process.group == group and process.pid not in (_INIT_PID, spared):
-                self.send_signal(process.pid, number)
+        self._signal_each([x.pid for x in self.list_all() if x.group == group], number)
+
+    def signal_session(self, leader: int, number: int) -> None:
+        self._signal_each([x.pid for x in self.list_all() if x.session == leader], number)
+
+    def _signal_each(self, pids: list[int], number: int) -> None:
+        for pid in pids:
+            if pid != _INIT_PID:
+                self.send_signal(pid, number)
 
     def list_names(self, spared_output: str) -> list[str]:
         """The programs that still run, except those whose output is this link of /proc."""

@@ -6,6 +6,7 @@ the node owns and the container can only read.
 
 import os
 import shlex
+import signal
 from collections.abc import AsyncIterator, Collection, Mapping, Sequence
 from contextlib import ExitStack, asynccontextmanager, suppress
 from itertools import count
@@ -14,7 +15,7 @@ from pathlib import Path
 import trio
 
 from econode.formats.commands.messages import STDERR, STDOUT
-from node.containers.host_programs import COPY, REMOVE, REMOVE_FOLDER, SHELL, name_program
+from node.containers.host_programs import COPY, REMOVE, SHELL, find_setsid, name_program
 from node.containers.mount_points import chown_to_container
 from node.containers.processes import Processes
 from node.containers.script import encode_script, render_exec
@@ -24,6 +25,9 @@ from node.machine.process_accounting import PROCESS_GONE_ERRORS
 from node.native import folders
 
 _PATHS_PER_LINE = 32
+_CHECK_SECONDS = 1.0
+_CHECKS_MAX = 3
+_START_SECONDS = 60.0
 
 
 class Step:
@@ -34,7 +38,7 @@ class Step:
         self.input: int | None = None
         self.outputs: dict[int, int] = {}
         self.exit_code: int | None = None
-        self.has_ended = trio.Event()
+        self._has_ended = trio.Event()
         self.is_ready = trio.Event()
         self._leader: int | None = None
 
@@ -44,14 +48,26 @@ class Step:
 
     def note_exit(self, exit_code: int) -> None:
         self.exit_code = exit_code % 256
-        self.has_ended.set()
+        self._has_ended.set()
         self.is_ready.set()
 
     def send_signal(self, number: int) -> None:
-        """Signal the step's process group, except the shell that reports its exit code."""
+        """Signal the step's session. Programs such as `timeout` leave its process group."""
         if self.exit_code is None and self._leader is not None:
             with suppress(*PROCESS_GONE_ERRORS):
-                self._processes.signal_group(self._leader, number, spared=self._leader)
+                self._processes.signal_session(self._leader, number)
+
+    async def wait(self) -> None:
+        """Wait for the exit code, or take 137 if the step has killed the reporting shell."""
+        checks_since_exit = 0
+        while not self._has_ended.is_set():
+            with trio.move_on_after(_CHECK_SECONDS):
+                await self._has_ended.wait()
+                return
+            with suppress(*PROCESS_GONE_ERRORS):
+                checks_since_exit += self._leader not in self._processes.list_ids()
+            if checks_since_exit > _CHECKS_MAX:
+                self.note_exit(128 + signal.SIGKILL)
 
 
 class Steps:
@@ -75,29 +91,32 @@ class Steps:
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(folders.remove, folder)
 
-    async def start(
-        self, argv: Sequence[str], variables: Mapping[str, str], has_input: bool, is_merged: bool
-    ) -> Step:
-        return await self._start(render_exec(self._spec, argv, variables), has_input, is_merged)
+    def render(self, argv: Sequence[str], variables: Mapping[str, str]) -> bytes:
+        """The command for `start`. A mistake in it thus shows before anything is done."""
+        return encode_script(render_exec(self._spec, argv, variables))
 
-    async def start_writing(self, files: Path, replaced: Collection[str]) -> Step:
-        """Remove the `replaced` paths of the project, and copy a folder of `make_folder` over it.
+    async def start_writing(
+        self, files: Path, replaced: Collection[str], made: Collection[str]
+    ) -> Step:
+        """Copy a folder of `make_folder` over the project. The `replaced` paths go first with all
+        their content, and so do the files in the place of the folders `made`.
 
         The container does that itself, since its processes could lead the node's writes astray.
         """
         spec = self._spec
-        paths = sorted((f"{spec.path}/{path}" for path in replaced), reverse=True)
-        groups = [paths[x : x + _PATHS_PER_LINE] for x in range(0, len(paths), _PATHS_PER_LINE)]
-        lines = [
-            f"{shlex.join([*command, '--', *group])} 2>/dev/null"  # each fails on the other's paths
-            for command in ([*name_program(spec, REMOVE), "-f"], name_program(spec, REMOVE_FOLDER))
-            for group in groups
-        ]
+
+        def list_removals(paths: Collection[str], option: str) -> list[str]:
+            words = sorted(f"{spec.path}/{path}" for path in paths)
+            groups = (words[x : x + _PATHS_PER_LINE] for x in range(0, len(words), _PATHS_PER_LINE))
+            return [shlex.join([*name_program(spec, REMOVE), option, "--", *x]) for x in groups]
+
+        lines = [f"{line} 2>/dev/null" for line in list_removals(made, "-f")]  # it spares folders
+        lines += [f"{line} || exit" for line in list_removals(replaced, "-rf")]
         source = f"{STEPS_FOLDER}/{files.name}/."
         lines.append(f"exec {shlex.join([*name_program(spec, COPY), '-RPp', source, spec.path])}")
-        return await self._start(lines, has_input=False, is_merged=True)
+        return await self.start(encode_script(lines), has_input=False, is_merged=True)
 
-    async def _start(self, lines: list[str], has_input: bool, is_merged: bool) -> Step:
+    async def start(self, command: bytes, has_input: bool, is_merged: bool) -> Step:
         name = str(next(self._numbers))
         step = Step(self._processes)
         with ExitStack() as files, ExitStack() as on_failure:
@@ -118,27 +137,31 @@ class Steps:
             for stream in (STDOUT,) if is_merged else (STDOUT, STDERR):
                 step.outputs[stream] = open_pipe(stream, os.O_RDONLY)
             script = locate("sh")
-            script.write_bytes(_render_script(name, lines, has_input, is_merged))
+            script.write_bytes(_render_head(self._spec, name, has_input, is_merged) + command)
             script.chmod(0o644)
             words = [*name_program(self._spec, SHELL), f"{STEPS_FOLDER}/{script.name}"]
             self._shells.start_script(words, name, step.note_leader, step.note_exit)
-            await step.is_ready.wait()
+            with trio.move_on_after(_START_SECONDS):
+                await step.is_ready.wait()
+            if not step.is_ready.is_set():  # without its files, it cannot start later
+                raise OSError(0, "the shell that starts its steps does not answer")
             on_failure.pop_all()
         return step
 
 
-def _render_script(name: str, lines: list[str], has_input: bool, is_merged: bool) -> bytes:
-    """Once the script has reported its process, the pipes are open, and all files may go."""
+def _render_head(spec: Spec, name: str, has_input: bool, is_merged: bool) -> bytes:
+    """The script calls itself in a new session, so that `kill 0` spares the reporting shell.
+
+    Once it has reported its process, the pipes are open, and all files may go.
+    """
     stem = f"{STEPS_FOLDER}/{name}"
+    again = [*name_program(spec, find_setsid()), *name_program(spec, SHELL), f"{stem}.sh", "again"]
     source = f"{stem}.0" if has_input else os.devnull
     errors = "&4" if is_merged else f"{stem}.{STDERR}"
-    return encode_script(
-        [
-            f"command exec 3<{source} 4>{stem}.{STDOUT} 5>{errors} ||",
-            f"{{ echo s{name} 126; exit; }}",
-            f"echo p{name} $$",
-            "(exec <&3 >&4 2>&5 3<&- 4>&- 5>&-",
-            *lines,
-            f"); echo s{name} $?",
-        ]
-    )
+    lines = [
+        f"[ $# = 1 ] || {{ {shlex.join(again)}; echo s{name} $?; exit; }}",
+        f"exec 3<{source} 4>{stem}.{STDOUT} 5>{errors}",
+        f"echo p{name} $$",
+        "exec <&3 >&4 2>&5 3<&- 4>&- 5>&-",
+    ]
+    return encode_script(lines)

@@ -7,8 +7,16 @@ follows, and so on. They are laid over the project as it was sent with the follo
 from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
-from econode.formats.commands.manifest import Entry, Kind, describe_version, list_parents
+from econode.formats.commands.manifest import (
+    ENTRIES_MAX,
+    MANIFEST_BYTES_MAX,
+    Entry,
+    Kind,
+    describe_version,
+    list_parents,
+)
 from econode.project.filtering import is_version_control
+from identity.errors import InvalidSchema
 
 
 class Inheritance(NamedTuple):
@@ -44,7 +52,10 @@ def merge(jobs: Sequence[Iterable[Entry]], edited: Mapping[bytes, bytes]) -> Inh
 
 
 def lay_over(base: Mapping[bytes, Entry], changes: Iterable[Entry]) -> dict[bytes, Entry]:
-    """A project's entries after the changes. A folder stays as long as it has content."""
+    """A project's entries after the changes. A folder stays as long as it has content.
+
+    Raises InvalidSchema.
+    """
     changed = {entry.path: entry for entry in changes}
     leaves = {path for path, entry in changed.items() if entry.kind in (Kind.FILE, Kind.LINK)}
     entries = {
@@ -52,7 +63,14 @@ def lay_over(base: Mapping[bytes, Entry], changes: Iterable[Entry]) -> dict[byte
         for path, entry in {**base, **changed}.items()
         if entry.kind is not Kind.DELETED and leaves.isdisjoint(list_parents(path))
     }
-    for folder in {path.rpartition(b"/")[0] for path in entries} - {b""}:
-        for path in (folder, *list_parents(folder)):
+    folders = {b""}
+    path_bytes = 0
+    for path in list(entries):
+        while (path := path.rpartition(b"/")[0]) not in folders:
+            folders.add(path)
             entries[path] = Entry(path, Kind.FOLDER)
+            path_bytes += len(path)
+        # A small manifest can imply a hundred times as many folders as it lists.
+        if path_bytes > MANIFEST_BYTES_MAX or len(folders) > ENTRIES_MAX:
+            raise InvalidSchema("the changes imply more folders than a manifest can have")
     return entries

@@ -28,8 +28,8 @@ class StartStep(msgspec.Struct, frozen=True, tag="start-step"):
     """Starts `argv`, and is answered like a first `PollStep`. The seller first stores the `chunks`.
 
     A workspace takes the `edits`, a manifest of changes, before the step. If it `is_whole_folder`,
-    only its differences from the buyer's earlier files count. Unless the step `overwrites`, nothing
-    happens if the workspace has changed one of those paths, too.
+    only its differences from the buyer's earlier files count. Nothing happens if the workspace has
+    changed one of those paths, too, unless the step `overwrites` the `known_changes`, or all.
     If the output `is_text`, no record ends within a character of UTF-8.
     """
 

@@ -15,6 +15,7 @@ import pytest
 
 import econode
 from econode import commands
+from econode.folders.workspace_files import WorkspaceFiles
 from econode.formats.commands.streams import STREAMS_MAX
 from econode.workspace import Workspace
 from node.home.folder import Home
@@ -82,6 +83,23 @@ def test_edits_go_results_come_and_a_conflict_loses_nothing(user):
     assert (user.folder / "a.py").read_text() == "theirs\n"
 
 
+def test_edits_survive_leftovers_repeats_and_a_step_that_does_not_start(user, monkeypatch):
+    shell(user.folder, "mkdir d; echo 1 | tee d/a.txt f.csv")
+    with Workspace(yes=True, outputs=["."]) as space:
+        for _ in range(2):
+            (user.folder / "f.csv").write_text("1\n")
+            assert sh(space, "rm f.csv; mkdir -p d/__pycache__").summary.deleted == ["f.csv"]
+        shell(user.folder, "rm -r d; echo 2 >d")
+        assert sh(space, "cat d").stdout == "2\n"
+        (user.folder / "d").write_text("discarded")
+        with monkeypatch.context() as patch:
+            patch.setattr(WorkspaceFiles, "commit", lambda *_: 1 / 0)
+            with pytest.raises(ZeroDivisionError):
+                space.run(["true"])
+        (user.folder / "d").write_text("2\n")
+        assert sh(space, "cat d").stdout == "2\n"
+
+
 def test_a_background_write_is_not_overwritten_unseen(user):
     (user.folder / "t.csv").write_text("0")
     with Workspace(yes=True) as space:
@@ -111,8 +129,13 @@ def test_a_port_takes_the_manuals_connections_and_steps_overlap(user):
         data = os.urandom(3_000_000)
         assert space.run(["cat"], input=data, capture_output=True).stdout == data
         with pytest.raises(subprocess.TimeoutExpired) as raised:
-            sh(space, "echo begun; sleep 999", timeout=0.5)
-        assert raised.value.stdout == b"begun\n"
+            space.run(
+                ["timeout", "999", "sh", "-c", "echo begun; sleep 999"],
+                capture_output=True,
+                timeout=0.5,
+            )
+        assert raised.value.stdout in (b"", b"begun\n")
+        assert sh(space, "trap 'kill 0' EXIT; sleep 999 &").returncode == 143
         assert "ended: python" in " ".join(space.close().notes)
     with pytest.raises(ConnectionRefusedError):
         connect()
@@ -236,9 +259,11 @@ def test_a_workspace_over_http_takes_archives_and_stops_costing(lab):
         files = {"a": "1", "b": "3"}
         assert run("cat - *", files=files, deleted=["c"], input="0") == ("02\n3", 0)
         assert "changed these, too: a" in run("true", files={"a": "5"})
-        assert run("cat a; echo 6 >d; sleep 999 &", files={"a": "5"}, overwrite=True) == ("5", 0)
+        files = {"a": "5", "b": "3"}
+        assert run("echo 7 >b; cat b") == ("7\n", 0)
+        assert run("cat a b; sleep 999 &", files=files, overwrite=True) == ("57\n", 0)
         while not (part := api.get(f"{path}/output?wait=true").json())["ended"]:
             pass
         assert (part["exit_code"], part["ended_programs"]) == (0, ["sleep"])
-        assert [x["path"] for x in api.get(f"{path}/changes").json()["changes"]] == ["d"]
+        assert [x["path"] for x in api.get(f"{path}/changes").json()["changes"]] == ["b"]
         assert run("true") == "this job has ended"

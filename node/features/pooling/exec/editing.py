@@ -13,7 +13,15 @@ import trio
 from msgspec.structs import replace
 
 from econode.folders.chunking import cut_bytes
-from econode.formats.commands.manifest import Entry, Kind, describe_version, encode_manifest
+from econode.formats.commands.manifest import (
+    Entry,
+    Kind,
+    check_size,
+    decode_manifest,
+    describe_version,
+    encode_manifest,
+    list_parents,
+)
 from econode.formats.commands.messages import split_log
 from node.containers.spec import get_container_uid_gid
 from node.containers.steps import Steps
@@ -40,9 +48,13 @@ def drop_unchanged(edits: Iterable[Entry], base: Mapping[bytes, Entry]) -> list[
 def list_conflicts(
     edits: Iterable[Entry], base: Mapping[bytes, Entry], changes: Iterable[Entry]
 ) -> list[bytes]:
-    """The paths that the buyer and the workspace have changed in different ways."""
+    """The edited paths at or below which an edit would destroy a change of the workspace."""
     own = {entry.path: entry for entry in drop_unchanged(changes, base)}
-    return [entry.path for entry in drop_unchanged((x for x in edits if x.path in own), own)]
+    given = {entry.path: entry for entry in edits}
+    same_paths = drop_unchanged((given[path] for path in given.keys() & own.keys()), own)
+    above = {x for path in own if own[path].kind is not Kind.DELETED for x in list_parents(path)}
+    emptied = (path for path in above & given.keys() if given[path].kind is not Kind.FOLDER)
+    return sorted({*(entry.path for entry in same_paths), *emptied})
 
 
 async def write_edits(
@@ -53,13 +65,17 @@ async def write_edits(
     now_ns = time.time_ns()  # `make` must see an edit as newer than all that was built here
     edits = [replace(x, modified_ns=now_ns) if x.kind is Kind.FILE else x for x in edits]
     written = await _to_thread(lay_over, {}, edits)
+    inherited, chunks = await _to_thread(_merge, space, run.record.inherited, edits)
     async with steps.make_folder() as folder:
         copy = Checkout(folder, space.store, get_container_uid_gid())
         async with space.lock:
             await storage.ensure_free_bytes(space, 2 * copy.count_missing_bytes(written))
             await _to_thread(copy.prepare, written)
-        replaced = [os.fsdecode(x.path) for x in edits]
-        step = HostedStep(await steps.start_writing(folder, replaced), False, lambda *_: None)
+        replaced = [os.fsdecode(x.path) for x in edits if x.kind is not Kind.FOLDER]
+        made = [os.fsdecode(x.path) for x in edits if x.kind is Kind.FOLDER]
+        step = HostedStep(
+            await steps.start_writing(folder, replaced, made), False, lambda *_: False
+        )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(step.run)
             while step.is_active:
@@ -69,16 +85,18 @@ async def write_edits(
     if exit_code:
         cause = b"".join(data for _, data in split_log(log)).decode(errors="replace")
         raise OSError(0, f"the workspace cannot take your edits: {cause[:_ERROR_CHARS_MAX]}")
-    run.record.inherited = await _to_thread(_add_inherited, space, run.record.inherited, edits)
+    await _to_thread(space.store.put, chunks)
+    run.record.inherited = inherited
     run.save()
 
 
-def _add_inherited(space: Space, recipe: bytes, edits: Sequence[Entry]) -> bytes:
+def _merge(space: Space, recipe: bytes, edits: Sequence[Entry]) -> tuple[bytes, dict[bytes, bytes]]:
+    """The recipe and the chunks of all edits so far. Raises InvalidSchema if they are too many."""
     merged = {entry.path: entry for entry in (*space.store.read_manifest(recipe), *edits)}
     # An earlier edit may lie in a folder that has now become a file.
     kept = lay_over({}, merged.values())
     entries = [x for x in merged.values() if x.kind is Kind.DELETED or x.path in kept]
-    recipe, chunks = cut_bytes(encode_manifest(entries))
-    space.store.put(chunks)
-    space.store.note_use(recipe)
-    return recipe
+    recipe, chunks = cut_bytes(data := encode_manifest(entries))
+    check_size(recipe)
+    decode_manifest(data)
+    return recipe, chunks

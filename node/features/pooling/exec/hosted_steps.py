@@ -1,5 +1,6 @@
 """One step at its seller: its input, and the output that its buyer has not confirmed yet."""
 
+import math
 import os
 from collections.abc import Callable
 from contextlib import suppress
@@ -19,13 +20,15 @@ _PIPE_READS_MAX = 16
 """So many reads empty the largest pipe."""
 _SMALL_READ_BYTES = _READ_BYTES // 32
 _GATHER_SECONDS = 0.005
+_DROPPING_SECONDS = 1.0
 _FEED_SECONDS = 60.0
 
 
 class HostedStep:
-    """`run` reads the outputs. What background processes write after the end goes to `log_late`."""
+    """`run` reads the outputs. What background processes write after the end goes to `log_late`,
+    which returns whether it had room."""
 
-    def __init__(self, step: Step, is_text: bool, log_late: Callable[[int, bytes], None]) -> None:
+    def __init__(self, step: Step, is_text: bool, log_late: Callable[[int, bytes], bool]) -> None:
         self._step = step
         self._is_text = is_text
         self._log_late = log_late
@@ -37,6 +40,9 @@ class HostedStep:
         self._news = trio.Event()
         self.exit_code: int | None = None
         """Set once the log is whole."""
+        self.ended_at = math.inf
+        self.was_read = False
+        """Whether a response has brought the exit code."""
         self.send_signal = step.send_signal
 
     @property
@@ -44,12 +50,16 @@ class HostedStep:
         """Whether the step runs, and does not wait for a buyer that has stopped reading."""
         return self.exit_code is None and len(self._log) < _KEPT_BYTES
 
+    @property
+    def log_bytes(self) -> int:
+        return len(self._log)
+
     async def run(self) -> None:
         try:
             async with trio.open_nursery() as nursery:
                 for stream in self._step.outputs:
                     nursery.start_soon(self._read_output, stream)
-                await self._step.has_ended.wait()
+                await self._step.wait()
                 self._finish()
         finally:
             self._finish()
@@ -71,6 +81,7 @@ class HostedStep:
             if rest := self._unfinished[stream]:
                 self._log += LOG_HEAD.pack(stream, len(rest)) + rest
         self.exit_code = 137 if self._step.exit_code is None else self._step.exit_code
+        self.ended_at = trio.current_time()
         self._close_input()
         self._notify()
 
@@ -89,7 +100,10 @@ class HostedStep:
     async def _read_output(self, stream: int) -> None:
         while (data := self._read(stream)) != b"":
             if data is not None:
-                (self._append if self.exit_code is None else self._log_late)(stream, data)
+                if self.exit_code is None:
+                    self._append(stream, data)
+                elif not self._log_late(stream, data):
+                    await trio.sleep(_DROPPING_SECONDS)
                 await trio.sleep(_GATHER_SECONDS if len(data) < _SMALL_READ_BYTES else 0)
             while self.exit_code is None and not self.is_active:
                 await self._news.wait()
@@ -112,6 +126,7 @@ class HostedStep:
                 await self._news.wait()
         if offset != self._log_start:
             raise InvalidSchema("another reader has taken the step's output")
+        self.was_read = self.exit_code is not None
         return bytes(self._log), self.exit_code
 
     async def feed(self, request: FeedStep) -> bool:

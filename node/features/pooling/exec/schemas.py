@@ -56,8 +56,8 @@ class StepOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """A further command in a running job, with `input` as its standard input.
 
     A workspace first takes `archive`, `files` and `deleted`, as far as they differ from what you
-    have sent before. If it has changed one of those paths too, nothing happens. With `overwrite`,
-    it takes them all.
+    have sent before. If it has changed one of those paths too, nothing happens, unless the
+    order has `overwrite`.
     """
 
     argv: Annotated[tuple[_Word, ...], Meta(min_length=1, max_length=10_000)]

@@ -53,7 +53,7 @@ class CommandSteps:
             has_input=bool(order.input),
             is_text=True,
             edits=await self._upload_edits(prefix, seller, order),
-            is_whole_folder=not order.overwrite,
+            is_whole_folder=True,
             overwrites=order.overwrite,
         )
         while not (progress := await seller.request(request, StepProgress)).has_started:

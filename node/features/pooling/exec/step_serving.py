@@ -6,10 +6,12 @@ import signal
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
+from itertools import accumulate
 
 import trio
 from msgspec.structs import replace
 
+from econode.formats.commands.manifest import Kind
 from econode.formats.commands.messages import Done, Order
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import (
@@ -24,6 +26,7 @@ from econode.formats.commands.steps import (
 )
 from econode.selling.calling import RunFailed
 from econode.text.quantities import render_duration
+from identity.errors import InvalidBytes
 from node.containers.container import Container
 from node.features.pooling.exec import editing
 from node.features.pooling.exec.hosted_steps import HostedStep
@@ -40,7 +43,8 @@ _IDLE_POLL_SECONDS = 0.5
 _CLOSE_SECONDS = 5.0
 _KEPT_SECONDS = 150.0
 """How long the steps of an ended run can still be read."""
-_STEPS_KEPT = 32
+_ENDED_RUNS_KEPT = 4
+_STEPS_KEPT, _KEPT_LOG_BYTES = 64, 16 << 20
 _READERS_MAX = 64
 _SIGNALS_KEPT = 64
 _to_thread = trio.to_thread.run_sync
@@ -64,11 +68,15 @@ class _Host:
         self.was_used = False
         self._log_bytes_max = log_bytes_max
 
-    def log_late(self, stream: int, data: bytes) -> None:
+    def log_late(self, stream: int, data: bytes) -> bool:
         """Nobody waits for a background process's output, so what finds no room is dropped."""
-        if self.run.log_bytes < self._log_bytes_max:
-            with suppress(OSError):
+        with suppress(OSError):
+            if self.run.log_bytes < self._log_bytes_max:
                 self.run.append_log(stream, data)
+                if self.run.log_bytes >= self._log_bytes_max:
+                    self.run.warn("the log is full, so background output is slowed and dropped")
+                return True
+        return False
 
     async def await_idleness(self, read_clock_s: Callable[[], float]) -> None:
         """Time does not count while the run is frozen, since no step could run then."""
@@ -122,6 +130,10 @@ class StepServer:
         finally:
             host.nursery = None
             host.ended_at = trio.current_time()
+            ended = [x for x in self._hosts.values() if x.run.buyer == run.buyer and x.ended_at]
+            with_steps = sorted((x for x in ended if x.steps), key=lambda x: x.ended_at or 0)
+            for old in with_steps[:-_ENDED_RUNS_KEPT]:
+                old.steps.clear()
 
     async def _close(self, host: _Host) -> None:
         assert host.container.shells is not None
@@ -188,13 +200,14 @@ class StepServer:
         _make_room(host)
         assert host.container.steps is not None
         try:
+            command = host.container.steps.render(
+                list(map(os.fsdecode, request.argv)),
+                {os.fsdecode(name): os.fsdecode(x) for name, x in request.variables.items()},
+            )
             if request.edits and (conflict := await self._take_edits(host, request)):
                 return conflict
             started = await host.container.steps.start(
-                list(map(os.fsdecode, request.argv)),
-                {os.fsdecode(name): os.fsdecode(x) for name, x in request.variables.items()},
-                request.has_input,
-                request.is_merged,
+                command, request.has_input, request.is_merged
             )
         except RunFailed as failed:
             raise OSError(0, failed.detail) from None
@@ -214,11 +227,15 @@ class StepServer:
             await self._storage.store_chunks(space, request.chunks)
             edits = await _to_thread(space.store.read_manifest, request.edits)
         base = await _to_thread(space.read_entries, run.record.manifests, run.record.inherited)
-        if request.is_whole_folder:
-            edits = await _to_thread(editing.drop_unchanged, edits, base)
-        if edits and not request.overwrites:
+        if request.is_whole_folder:  # such a buyer may also delete what the workspace has made
+            differing = set(await _to_thread(editing.drop_unchanged, edits, base))
+            edits = [entry for entry in edits if entry in differing or entry.kind is Kind.DELETED]
+        if edits and not (request.overwrites and request.known_changes is None):
             recipe = await self._storage.collect(space, run)
             changes = await _to_thread(space.store.read_manifest, recipe)
+            if request.overwrites and request.known_changes:
+                seen = set(await _to_thread(space.store.read_manifest, request.known_changes))
+                changes = [entry for entry in changes if entry not in seen]
             if conflicts := await _to_thread(editing.list_conflicts, edits, base, changes):
                 progress = StepProgress(False, conflicts=tuple(conflicts[:CONFLICTS_MAX]))
                 return await self._add_changes(run, progress, recipe, request.known_changes)
@@ -231,13 +248,18 @@ class StepServer:
     async def _poll(self, host: _Host, poll: PollStep, wait_s: float) -> StepProgress:
         run = host.run
         log, exit_code = await _find_step(host, poll.step).read_log(poll.offset, wait_s)
+        if not run.is_paid():
+            await trio.sleep(_FIRST_POLL_SECONDS)
+            return StepProgress(True, self._sales.explain_wait(run))
         is_frozen = run.state is RunState.FROZEN
         phase = self._sales.explain_wait(run) if is_frozen else ""
         progress = StepProgress(True, phase, log, exit_code)
         if exit_code is None or poll.known_changes is None or not host.order.idle_s:
             return progress
-        recipe = await self._storage.collect(self._storage.open_space(run.buyer), run)
-        return await self._add_changes(run, progress, recipe, poll.known_changes)
+        with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
+            recipe = await self._storage.collect(self._storage.open_space(run.buyer), run)
+            return await self._add_changes(run, progress, recipe, poll.known_changes)
+        return progress
 
     async def _add_changes(
         self, run: HostedRun, progress: StepProgress, recipe: bytes, known: bytes | None
@@ -266,5 +288,8 @@ def _make_room(host: _Host) -> None:
     if len(host.nursery.child_tasks) >= _READERS_MAX or not open_files.has_room():
         remedy = "send their output to a file, or end them"
         raise OSError(0, f"too many background processes hold the outputs of steps; {remedy}")
-    for number in ended[:-_STEPS_KEPT]:
-        del host.steps[number]
+    ended.sort(key=lambda x: (not host.steps[x].was_read, host.steps[x].ended_at), reverse=True)
+    sizes = accumulate(host.steps[number].log_bytes for number in ended)
+    for count, (number, size) in enumerate(zip(ended, sizes, strict=True)):
+        if count >= _STEPS_KEPT or size > _KEPT_LOG_BYTES:
+            del host.steps[number]

@@ -26,6 +26,8 @@ from node.place import NodeContext
 _START_SECONDS = 10.0
 _KEPT_SECONDS = 86_400.0
 """How long the unread output of an ended run waits for a sleeping buyer."""
+_SPARE_TERMINALS = 16
+"""These open even if ports have taken all streams."""
 _Key = tuple[HostedRun, int]
 
 
@@ -45,7 +47,7 @@ class RunStreams:
 
     def add_terminal(self, run: HostedRun, descriptor: int) -> None:
         """Offer a copy of this descriptor as the run's own terminal. Raises OSError."""
-        self._make_room(run.buyer)
+        self._make_room(run.buyer, is_terminal=True)
         self._by_buyer[run.buyer][run, MAIN_TERMINAL] = StreamEnd(os.dup(descriptor))
         run.notify_change()
 
@@ -80,17 +82,17 @@ class RunStreams:
                 raise OSError(0, "the command has ended")
             if run.container is None:
                 return False
-            self._make_room(run.buyer)
+            self._make_room(run.buyer, is_terminal=request.port is None)
             try:
                 ends[key] = await _connect(run.container, request)
             except RunFailed as failed:
                 raise OSError(0, failed.detail) from None
             return True
 
-    def _make_room(self, buyer: bytes) -> None:
+    def _make_room(self, buyer: bytes, is_terminal: bool) -> None:
         """At the limit, close a stream whose reader has gone. It may only be asleep."""
         ends = self._by_buyer[buyer]
-        if len(ends) >= STREAMS_MAX:
+        if len(ends) >= STREAMS_MAX + _SPARE_TERMINALS * is_terminal:
             oldest = min(ends, key=lambda key: (not key[0].state.is_over, ends[key].used_at))
             is_left = trio.current_time() > ends[oldest].used_at + WAIT_SECONDS
             if not (is_left or oldest[0].state.is_over):
