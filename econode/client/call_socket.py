@@ -35,10 +35,12 @@ def make_handshake(subprotocol: str = SUBPROTOCOL) -> dict[str, str]:
     }
 
 
-def make_frame(message: bytes) -> bytes:
-    """Encode a message as one masked binary frame."""
+def make_frame(message: bytes | memoryview, is_local: bool = False) -> bytes:
+    """Encode a message as one masked binary frame.
+
+    A mask protects proxies on the way. A connection that `is_local` has none, so its mask is zero.
+    """
     size = len(message)
-    mask = os.urandom(4)
     if size < _LENGTH_16_BIT:
         length_code = size
     elif size < 1 << 16:
@@ -46,11 +48,12 @@ def make_frame(message: bytes) -> bytes:
     else:
         length_code = _LENGTH_64_BIT
     length = size.to_bytes(_LENGTH_BYTES[length_code]) if length_code in _LENGTH_BYTES else b""
+    head = bytes((_FINAL_BINARY_FRAME, _MASKED | length_code)) + length
+    if is_local:
+        return b"".join((head, bytes(4), message))
+    mask = os.urandom(4)
     repeated_mask = (mask * (size // 4 + 1))[:size]
-    masked = int.from_bytes(message) ^ int.from_bytes(repeated_mask)
-    return (
-        bytes((_FINAL_BINARY_FRAME, _MASKED | length_code)) + length + mask + masked.to_bytes(size)
-    )
+    return head + mask + (int.from_bytes(message) ^ int.from_bytes(repeated_mask)).to_bytes(size)
 
 
 def find_payload(data: bytes | bytearray) -> tuple[int, int] | None:

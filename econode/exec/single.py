@@ -174,7 +174,7 @@ def _upload(launch: Launch, seller: Seller) -> tuple[bytes, bytes]:
     def attempt() -> tuple[bytes, bytes]:
         included = launch.packer.upload_surroundings(seller)
         entries = launch.packer.shipment.entries.values()
-        source = launch.packer.shipment.open_chunks
+        source = launch.packer.shipment.open_unhashed_chunks
         may_enclose = launch.checker.get_abilities(seller.peer).stores_offered_chunks
         history = launch.packer.shipment.project.history if may_enclose else None
         return transfer.upload(seller, entries, source, launch.display, history), included

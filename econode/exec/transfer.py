@@ -12,6 +12,7 @@ from typing import Protocol, TypeVar
 from econode.exec.display import Display, Meter
 from econode.folders.chunking import batch_keys, choose_enclosed, cut_bytes
 from econode.folders.history import History
+from econode.folders.project import LocalChunks
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key
 from econode.formats.commands.messages import Chunks, Done, Get, Lacking, Offer
@@ -73,8 +74,13 @@ def upload(
     if not lacking.of_files:
         raise seller.make_problem("it has not kept the list of files")
     if any(lacking.flags):
-        read = open_source(entries).read
-        _send(seller, list(compress(list_keys(), lacking.flags)), read, display)
+        source = open_source(entries)
+        _send(seller, list(compress(list_keys(), lacking.flags)), source.read, display)
+        if isinstance(source, LocalChunks) and source.has_trusted:
+            # A write through a mapping may leave no trace in a file's times.
+            source.scanned_ns = 0
+            flags = seller.ask(Offer(recipe), Lacking).flags
+            _send(seller, list(compress(list_keys(), flags)), source.read, display)
     return recipe
 
 

@@ -1,6 +1,7 @@
 """Content-defined chunking (FastCDC): an insertion into a file changes only the chunks near it."""
 
 import os
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from io import BytesIO
@@ -26,6 +27,10 @@ _COARSE_BYTES = 1 << 30
 """Larger files get larger chunks, since each key takes memory on both sides."""
 _READ_BYTES = 2 << 20
 _BATCH_KEYS = 8_192
+LARGE_BYTES = 8 << 20
+"""From this size on, a file is worth threads and a further round trip."""
+_HASHING_THREADS = 3
+_CHUNKS_PER_GROUP = 16
 
 Stamp = tuple[int, int, int, int]
 
@@ -38,6 +43,28 @@ def make_stamp(status: os.stat_result) -> Stamp:
 def cut_file(descriptor: int, size: int) -> Iterator[bytes]:
     """The chunks of an open file's first `size` bytes. Raises OSError."""
     return cut_stream(partial(os.read, descriptor), size)
+
+
+def hash_file(descriptor: int, size: int) -> Iterator[tuple[bytes, bytes]]:
+    """The key and the content of each of `cut_file`'s chunks. Large files use several cores."""
+    chunks = cut_file(descriptor, size)
+    if size < LARGE_BYTES:
+        yield from _add_keys(chunks)
+        return
+    from concurrent.futures import Future, ThreadPoolExecutor  # slow to import
+
+    under_way = deque[Future[list[tuple[bytes, bytes]]]]()
+    with ThreadPoolExecutor(_HASHING_THREADS) as threads:
+        while group := list(islice(chunks, _CHUNKS_PER_GROUP)):
+            under_way.append(threads.submit(_add_keys, group))
+            if len(under_way) > _HASHING_THREADS:
+                yield from under_way.popleft().result()
+        for hashed in under_way:
+            yield from hashed.result()
+
+
+def _add_keys(chunks: Iterable[bytes]) -> list[tuple[bytes, bytes]]:
+    return [(make_key(chunk), chunk) for chunk in chunks]
 
 
 def cut_bytes(data: bytes) -> tuple[bytes, dict[bytes, bytes]]:

@@ -124,7 +124,7 @@ class Project:
         indexed = self._find_indexed(path, status)
         if indexed is not None and indexed.secrets_digest == self._secrets_digest:
             return indexed.finding
-        is_settled = _is_settled(path, status)
+        is_settled = _is_settled(path, status, time.time_ns())
         with open(os.open(location, READ_FLAGS), "rb") as file:
             finding = search_secrets(file.read(SECRET_SEARCH_BYTES), self._secrets)
         if is_settled:
@@ -139,13 +139,13 @@ class Project:
         if indexed is not None and indexed.recipe is not None:
             entry = _make_entry(path, indexed.recipe, status)
             return entry, self.search_file(path, location, status)
-        is_settled = _is_settled(path, status)
+        is_settled = _is_settled(path, status, time.time_ns())
         recipe = bytearray()
         head = b""
         descriptor = os.open(location, READ_FLAGS)
         try:
-            for chunk in chunking.cut_file(descriptor, status.st_size):
-                recipe += manifest.make_key(chunk)
+            for key, chunk in chunking.hash_file(descriptor, status.st_size):
+                recipe += key
                 on_read(len(chunk))
                 if len(head) < SECRET_SEARCH_BYTES:
                     head += chunk
@@ -181,12 +181,12 @@ def _identify_rules() -> bytes:
     return hashlib.sha256(b"%d %b" % (_INDEX_FORMAT, code)).digest()
 
 
-def _is_settled(path: bytes, status: os.stat_result) -> bool:
-    """Whether any further change of a file would also change its stamp."""
+def _is_settled(path: bytes, status: os.stat_result, at_ns: int) -> bool:
+    """Whether any change of a file after that time would also change its stamp."""
     has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
     settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
     # SQLite writes its shared memory through a mapping, which may leave the stamp as it was.
-    return time.time_ns() > settled_ns and not path.endswith(b"-shm")
+    return at_ns > settled_ns and not path.endswith(b"-shm")
 
 
 def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:
@@ -196,7 +196,8 @@ def _make_entry(path: bytes, recipe: bytes, status: os.stat_result) -> Entry:
 class LocalChunks:
     """Reads chunks from files below `prefix`, or at the `locations` of those that lie elsewhere.
 
-    The `generated` chunks are in no file.
+    The `generated` chunks are in no file. A large file that has not changed since before the scan
+    at `scanned_ns` is not hashed again: `has_trusted` is then set, and the receiver must be asked.
     """
 
     def __init__(
@@ -205,7 +206,12 @@ class LocalChunks:
         entries: Iterable[Entry],
         locations: Mapping[bytes, bytes],
         generated: Iterable[bytes] = (),
+        scanned_ns: int = 0,
     ) -> None:
+        self.scanned_ns = scanned_ns
+        self.has_trusted = False
+        self._large: dict[bytes, tuple[int, int]] = {}
+        """The size and the time of modification of each large file."""
         self._prefix = prefix
         self._locations = locations
         self._generated = {manifest.make_key(chunk): chunk for chunk in generated}
@@ -218,6 +224,8 @@ class LocalChunks:
             for key in manifest.split_keys(entry.recipe):
                 self.offsets[key] = entry.path, offset
                 offset += manifest.count_bytes(key)
+            if offset >= chunking.LARGE_BYTES:
+                self._large[entry.path] = offset, entry.modified_ns
 
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
         """Read and verify the chunks with these keys. Raises FileChanged."""
@@ -228,8 +236,15 @@ class LocalChunks:
             descriptor = os.open(self._locations.get(path) or self._prefix + path, READ_FLAGS)
             try:
                 chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
+                is_trusted = path in self._large and self._is_as_scanned(path, descriptor)
             finally:
                 os.close(descriptor)
-            if manifest.make_key(chunk) == key:
+            self.has_trusted |= is_trusted
+            if is_trusted or manifest.make_key(chunk) == key:
                 return chunk
         raise FileChanged(path)
+
+    def _is_as_scanned(self, path: bytes, descriptor: int) -> bool:
+        status = os.fstat(descriptor)
+        is_same = (status.st_size, status.st_mtime_ns) == self._large[path]
+        return is_same and _is_settled(path, status, self.scanned_ns)

@@ -38,11 +38,19 @@ class Shipment:
         locations = self.scan.links | self.continuation.locations
         return LocalChunks(self.project.prefix, entries, locations, self.git.chunks)
 
+    def open_unhashed_chunks(self, entries: Collection[Entry]) -> LocalChunks:
+        """For `transfer.upload` alone, whose receiver hashes each chunk."""
+        chunks = self.open_chunks(entries)
+        chunks.scanned_ns = self.scan.began_ns
+        return chunks
+
     def open_included_chunks(
         self, entries: Collection[Entry], further_locations: Mapping[bytes, bytes] = {}
     ) -> LocalChunks:
         links = {path[1:]: target for path, target in self.scan.links.items() if path[:1] == b"/"}
-        return LocalChunks(b"/", entries, {**links, **further_locations})
+        return LocalChunks(
+            b"/", entries, {**links, **further_locations}, scanned_ns=self.scan.began_ns
+        )
 
 
 def pack(

@@ -10,6 +10,9 @@ PLAIN_BYTES_MIN = 4_096
 """Shorter messages are not worth compressing."""
 _SAVED_PARTS = 32
 """Compression must save more than 1/_SAVED_PARTS of a message."""
+_SAMPLED_BYTES_MIN = 256 << 10
+_SAMPLES, _SAMPLE_BYTES = 16, 4_096
+_COPYING_LEVEL = -1_000
 
 
 def compress_if_smaller(message: bytes) -> bytes:
@@ -19,6 +22,16 @@ def compress_if_smaller(message: bytes) -> bytes:
     if len(packed) < len(message) - saving_min:
         return packed
     return message
+
+
+def compress_if_worthwhile(message: bytes, level: int) -> bytes:
+    """A Zstandard frame. A large message is only copied into it, unless samples of it shrink."""
+    if len(message) >= _SAMPLED_BYTES_MIN:
+        starts = range(0, len(message), len(message) // _SAMPLES)
+        sample = b"".join(message[start : start + _SAMPLE_BYTES] for start in starts)
+        if compress_if_smaller(sample) is sample:
+            level = _COPYING_LEVEL
+    return zstandard.compress(message, level)
 
 
 def is_compressed(frame: bytes) -> bool:

@@ -45,6 +45,7 @@ from node.api.node_service import NodeService
 from node.api.origins import Origins
 from node.api.problems import answer_problems
 from node.api.rights import Gate
+from node.api.unmasking import skip_masks_of_zeros
 from node.api.watching import Watching
 from node.feature import load_features
 from node.grants.purse import ASKER
@@ -227,6 +228,7 @@ class Api:
         config.graceful_timeout = STOP_GRACE_S
         config.keep_alive_timeout = IDLE_S_MAX
         config.h11_max_incomplete_size = HEADER_BYTES_MAX
+        skip_masks_of_zeros()
         config.websocket_max_message_size = INPUT_BYTES_MAX + HEADER_BYTES_MAX
         config.accesslog = None
         config.errorlog = logger

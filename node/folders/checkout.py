@@ -9,7 +9,7 @@ import stat
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from itertools import chain
+from itertools import chain, starmap
 from pathlib import Path
 
 from econode.folders import chunking
@@ -263,7 +263,9 @@ class _Walk:
             self.to_remove.append(path)
         descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
         try:
-            recipe = b"".join(map(self._add_chunk, chunking.cut_file(descriptor, status.st_size)))
+            recipe = b"".join(
+                starmap(self._add_chunk, chunking.hash_file(descriptor, status.st_size))
+            )
         finally:
             os.close(descriptor)
         modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
@@ -272,8 +274,7 @@ class _Walk:
         if time.time_ns() > status.st_ctime_ns + _SETTLED_NS:
             self.settled[path] = self.stamps[path], self.entries[path]
 
-    def _add_chunk(self, chunk: bytes) -> bytes:
-        key = manifest.make_key(chunk)
+    def _add_chunk(self, key: bytes, chunk: bytes) -> bytes:
         self.unstored_chunks[key] = chunk
         self._unstored_bytes += len(chunk)
         if self._unstored_bytes > 4 * BATCH_BYTES:

@@ -1,21 +1,27 @@
-"""The chunks that a seller keeps for one buyer, in SQLite. No other buyer can learn of them."""
+"""The chunks that a seller keeps for one buyer. No other buyer can learn of them.
+
+SQLite has the chunks that came a few at a time, and the places of the others in `pack_files`.
+"""
 
 import sqlite3
 import threading
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import compress
 from pathlib import Path
+from typing import Any
 
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, make_key, split_keys
 from econode.formats.commands.messages import Lacking
 from econode.machine.databases import Format, NewerFormat, open_database
 from identity.errors import InvalidBytes
+from node.folders.pack_files import PackFiles, Place
 
 _FORMAT = Format(
-    version=1,
+    version=2,
     pragmas="""
         PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;
         PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
@@ -24,9 +30,14 @@ _FORMAT = Format(
     tables=(
         "CREATE TABLE IF NOT EXISTS chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL)",
         "CREATE TABLE IF NOT EXISTS manifests (recipe BLOB PRIMARY KEY, used_s REAL NOT NULL)",
+        """CREATE TABLE IF NOT EXISTS packed (
+            key BLOB PRIMARY KEY, pack TEXT NOT NULL, offset INTEGER NOT NULL,
+            checksum INTEGER NOT NULL
+        ) WITHOUT ROWID""",
     ),
 )
 _KEYS_PER_QUERY = 500
+_PACKED_BYTES_MIN = 256 << 10
 
 
 class NewerStore(OSError):
@@ -39,6 +50,7 @@ class ChunkStore:
 
     def __init__(self, path: Path) -> None:
         self._path = path
+        self._packs = PackFiles(path.with_name(f"{path.name}-packs"))
         self._lock = threading.RLock()
         self._db: sqlite3.Connection | None = None
         self._eviction_suspensions = 0
@@ -66,42 +78,86 @@ class ChunkStore:
                 self._db = None
 
     def count_bytes(self) -> int:
-        return sum(file.stat().st_size for file in self._path.parent.glob(f"{self._path.name}*"))
+        files = self._path.parent.glob(f"{self._path.name}*")
+        return sum(file.stat().st_size for file in files) + self._packs.count_bytes()
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
+        """Store chunks under keys that the caller has computed."""
         with self._transaction() as db:
-            db.executemany("INSERT OR IGNORE INTO chunks VALUES (?, ?)", chunks.items())
+            keys = list(compress(chunks, self.flag_lacking(list(chunks))))
+            if manifest.count_bytes(b"".join(keys)) >= _PACKED_BYTES_MIN:
+                self._pack(db, keys, [chunks[key] for key in keys])
+            else:
+                db.executemany("INSERT INTO chunks VALUES (?, ?)", ((x, chunks[x]) for x in keys))
+
+    def _pack(self, db: sqlite3.Connection, keys: list[bytes], chunks: list[bytes]) -> None:
+        rows = ((key, *place) for key, place in zip(keys, self._packs.append(chunks), strict=True))
+        db.executemany("REPLACE INTO packed VALUES (?, ?, ?, ?)", rows)
+        # An older file now has chunks that a release of its version would not find.
+        db.execute(f"PRAGMA user_version = {_FORMAT.version}")
 
     def sync(self) -> None:
         """Make all that was stored survive a loss of power."""
         with self._transaction() as db:
+            self._packs.sync()
             db.execute("PRAGMA wal_checkpoint")
 
     def get(self, keys: Sequence[bytes]) -> list[bytes]:
-        chunks = dict(self._select("key, data", keys))
-        for key in keys:
-            if key not in chunks or make_key(chunks[key]) != key:
-                self._delete([key])
-                raise OSError(0, "it no longer has a part of the files; run the command again")
+        chunks = self._read_packed(keys)
+        rows = self._select("key, data", "chunks", [key for key in keys if key not in chunks])
+        chunks |= {key: data for key, data in rows if make_key(data) == key}
+        if damaged := [key for key in keys if key not in chunks]:
+            self._delete(damaged)
+            raise OSError(0, "it no longer has a part of the files; run the command again")
         return [chunks[key] for key in keys]
+
+    def _read_packed(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Those of the chunks that packs have, and that are intact."""
+        with self._lock:  # an eviction moves chunks
+            rows = list(self._select("key, pack, offset, checksum", "packed", keys))
+            sizes = [manifest.count_bytes(row[0]) for row in rows]
+            chunks = self._packs.read([Place(*row[1:]) for row in rows], sizes)
+        return {row[0]: chunk for row, chunk in zip(rows, chunks, strict=True) if chunk}
 
     def flag_lacking(self, keys: Sequence[bytes]) -> bytes:
         """One byte for each key: 1 if its chunk is missing, else 0."""
-        present = dict(self._select("key, NULL", keys))
+        present = {key for (key,) in self._select("key", "packed", keys)}
+        rest = [key for key in keys if key not in present]
+        present.update(key for (key,) in self._select("key", "chunks", rest))
         return bytes(key not in present for key in keys)
 
-    def _select(self, columns: str, keys: Sequence[bytes]) -> Iterator[tuple[bytes, bytes]]:
+    def _select(self, columns: str, table: str, keys: Sequence[bytes]) -> Iterator[Any]:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
-            query = f"SELECT {columns} FROM chunks WHERE key IN ({','.join('?' * len(batch))})"
+            query = f"SELECT {columns} FROM {table} WHERE key IN ({','.join('?' * len(batch))})"
             with self._transaction() as db:
                 rows = db.execute(query, batch).fetchall()
             yield from rows
 
-    def _delete(self, keys: Iterable[bytes]) -> None:
+    def _delete(self, keys: Sequence[bytes]) -> None:
         with self._transaction() as db:
             self.deletions += 1
-            db.executemany("DELETE FROM chunks WHERE key = ?", ((key,) for key in keys))
+            for table in ("chunks", "packed"):
+                db.executemany(f"DELETE FROM {table} WHERE key = ?", ((key,) for key in keys))
+
+    def _compact_packs(self) -> None:
+        """Leave no byte of a deleted chunk on the disk. Empty packs go first, which makes room."""
+        with self._transaction() as db:
+            keys_by_pack = defaultdict[str, list[bytes]](list)
+            for key, pack in db.execute("SELECT key, pack FROM packed ORDER BY pack, offset"):
+                keys_by_pack[pack].append(key)
+        self._packs.begin_new_pack()
+        sizes = self._packs.measure()
+        self._packs.remove(sizes.keys() - keys_by_pack.keys())
+        for pack, keys in keys_by_pack.items():
+            if manifest.count_bytes(b"".join(keys)) != sizes.get(pack):
+                chunks = self._read_packed(keys)
+                self._delete([key for key in keys if key not in chunks])
+                if chunks:
+                    with self._transaction() as db:
+                        self._pack(db, list(chunks), list(chunks.values()))
+                    self.sync()
+                self._packs.remove([pack])
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
         """Decode the manifest whose chunks' keys `recipe` lists. May raise InvalidBytes."""
@@ -156,8 +212,8 @@ class ChunkStore:
                 if not any(self.flag_lacking(keys)):
                     with suppress(InvalidBytes):  # an invalid manifest keeps nothing
                         referenced.update(manifest.list_keys(self.read_manifest(recipe)))
-            self._delete(
-                [key for (key,) in db.execute("SELECT key FROM chunks") if key not in referenced]
-            )
+            stored = db.execute("SELECT key FROM chunks UNION ALL SELECT key FROM packed")
+            self._delete([key for (key,) in stored if key not in referenced])
+            self._compact_packs()
         self.close()  # this shrinks the files
         return True

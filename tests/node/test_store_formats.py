@@ -54,6 +54,8 @@ class Runs:
 
 
 class Chunks:
+    version = 2
+
     def __init__(self, folder):
         self.path = folder / "chunks.sqlite3"
 
@@ -145,7 +147,7 @@ def read_files(folder):
 
 
 def test_a_new_file_records_its_version(store):
-    assert execute(store.path, "PRAGMA user_version") == [(1,)]
+    assert execute(store.path, "PRAGMA user_version") == [(getattr(store, "version", 1),)]
     store.check()
 
 
@@ -160,7 +162,8 @@ def test_a_newer_file_is_refused_and_unchanged(store):
     execute(store.path, "PRAGMA user_version = 7")
     before = read_files(store.path.parent)
     message = store.refuse()
-    for part in (store.path.name, "is version 7", "up to version 1", "upgrade Econode"):
+    supported = getattr(store, "version", 1)
+    for part in (store.path.name, "is version 7", f"up to version {supported}", "upgrade Econode"):
         assert part in message
     assert "delete" not in message
     assert read_files(store.path.parent) == before

@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from typing import Annotated, Any, Literal
 
 import msgspec
-import zstandard
 
 from econode.formats.commands.queue_messages import (
     BID_MAX,
@@ -36,7 +35,7 @@ from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
-from econode.formats.compression import expand, read_plain_size
+from econode.formats.compression import compress_if_worthwhile, expand, read_plain_size
 from econode.problem import InvalidSchema
 
 FEATURE = "commands"
@@ -421,7 +420,7 @@ Response = (
 
 
 def encode(message: msgspec.Struct, level: int = 3) -> bytes:
-    return zstandard.compress(msgspec.msgpack.encode(message), level)
+    return compress_if_worthwhile(msgspec.msgpack.encode(message), level)
 
 
 def read_size(data: bytes) -> int:

@@ -66,6 +66,7 @@ class Line:
         self._on_notice = on_notice
         self._connection = connection
         self._socket = connection.socket
+        self._is_local = _is_loopback(self._socket)
         self._on_fault = on_fault
         self._socket.setblocking(False)
         self._lock = threading.Lock()
@@ -107,7 +108,8 @@ class Line:
     def _write(self, data: bytes) -> None:
         was_idle = not self._unsent
         starts = range(0, len(data), INPUT_BYTES_MAX)
-        self._unsent += [make_frame(data[start : start + INPUT_BYTES_MAX]) for start in starts]
+        parts = (memoryview(data)[start : start + INPUT_BYTES_MAX] for start in starts)
+        self._unsent += [make_frame(part, self._is_local) for part in parts]
         if was_idle and not self._flush():
             start_thread(self._drain)
 
@@ -191,6 +193,12 @@ class Line:
                 yield data
                 if not is_tls:  # only TLS buffers bytes where `poll` cannot see them
                     break
+
+
+def _is_loopback(connection: socket.socket) -> bool:
+    with suppress(OSError):  # it has closed already
+        return connection.getpeername()[:1] in (("127.0.0.1",), ("::1",))
+    return False
 
 
 def _decode_ending(kind: bytes, body: memoryview) -> Ending:

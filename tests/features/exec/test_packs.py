@@ -1,0 +1,111 @@
+"""Large files are stored in packs, are hashed once on each side, and still arrive intact."""
+
+import os
+import random
+import sqlite3
+from contextlib import closing
+from math import inf
+
+import pytest
+
+from econode.exec import transfer
+from econode.folders import chunking, project
+from econode.folders.chunking import cut_bytes
+from econode.folders.project import FileChanged
+from econode.formats.commands import messages
+from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
+from econode.formats.commands.messages import Chunks, Done
+from node.folders.chunk_store import ChunkStore
+from tests.features.exec.trips import Trip
+
+SIZE = 1 << 20
+
+
+def make_chunks(seed):
+    return cut_bytes(random.Random(seed).randbytes(SIZE))
+
+
+def read_disk(folder):
+    return b"".join(path.read_bytes() for path in folder.rglob("*") if path.is_file())
+
+
+@pytest.fixture
+def store(tmp_path):
+    with closing(ChunkStore(tmp_path / "store")) as store:
+        yield store
+
+
+def test_an_eviction_leaves_no_byte_of_a_chunk_and_keeps_its_neighbours(store, tmp_path):
+    (recipe, kept), (_, gone) = make_chunks(1), make_chunks(2)
+    listing, own = cut_bytes(encode_manifest([Entry(b"a", Kind.FILE, recipe)]))
+    for _ in range(2):
+        store.put(gone | kept | own)
+    assert 2 * SIZE < store.count_bytes() < 3 * SIZE
+    store.evict(inf, {listing})
+    assert store.get(list(kept)) == list(kept.values())
+    assert all(store.flag_lacking(list(gone)))
+    assert not any(chunk[:64] in read_disk(tmp_path) for chunk in gone.values())
+    assert store.count_bytes() < 1.5 * SIZE
+
+
+@pytest.mark.parametrize("damage", [lambda data: b"x" + data[1:], lambda data: data[:9]])
+def test_a_damaged_pack_is_refused_and_sent_again(store, tmp_path, damage):
+    store.put(chunks := make_chunks(1)[1])
+    (pack,) = tmp_path.glob("store-packs/*")
+    pack.write_bytes(damage(pack.read_bytes()))
+    with pytest.raises(OSError, match="no longer has"):
+        store.get(list(chunks))
+    assert store.flag_lacking(list(chunks))[0]
+    store.put(chunks)
+    assert store.get(list(chunks)) == list(chunks.values())
+
+
+def test_a_released_store_keeps_its_chunks_beside_new_packs(store, tmp_path):
+    old, new = make_chunks(1)[1], make_chunks(2)[1]
+    with closing(sqlite3.connect(tmp_path / "store")) as db, db:
+        db.execute("CREATE TABLE chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL)")
+        db.executemany("INSERT INTO chunks VALUES (?, ?)", old.items())
+    store.put(old | new)
+    assert store.get([*old, *new]) == [*old.values(), *new.values()]
+    assert len(read_disk(tmp_path / "store-packs")) == SIZE
+    store.close()
+    with closing(sqlite3.connect(tmp_path / "store")) as db:
+        assert db.execute("PRAGMA user_version").fetchall() == [(2,)]
+
+
+def test_only_what_shrinks_is_compressed():
+    for data, ratio in ((os.urandom(SIZE), 1.01), (os.urandom(SIZE).hex().encode(), 0.6)):
+        encoded = messages.encode(Chunks([data]))
+        assert messages.decode(encoded, Chunks).chunks == [data]
+        assert len(encoded) < ratio * len(data)
+
+
+class Host:
+    def __init__(self, store):
+        self.store = store
+
+    def ask(self, request, _):
+        return self.store.list_lacking(request.manifest)[0]
+
+    def ask_all(self, requests, _):
+        for request in requests:
+            self.store.put({make_key(x): x for x in messages.decode(request, Chunks).chunks})
+            yield Done()
+
+
+@pytest.mark.parametrize("leaves_trace", [True, False])
+def test_a_large_file_that_changes_after_its_scan_is_noticed(
+    store, tmp_path, monkeypatch, leaves_trace
+):
+    monkeypatch.setattr(chunking, "LARGE_BYTES", SIZE)
+    trip = Trip(tmp_path, f"head -c {2 * SIZE} /dev/urandom >data")
+    trip.send()
+    shipment = trip.job.shipment
+    before = (trip.home / "data").read_bytes()
+    assert shipment.entries[b"data"].content == cut_bytes(before)[0]
+    (trip.home / "data").write_bytes(b"changed" + before[7:])
+    if not leaves_trace:
+        monkeypatch.setattr(project.LocalChunks, "_is_as_scanned", lambda x, *_: bool(x.scanned_ns))
+    with pytest.raises(FileChanged):
+        transfer.upload(Host(store), shipment.entries.values(), shipment.open_unhashed_chunks, None)
+    assert (b"changed" in read_disk(tmp_path / "store-packs")) != leaves_trace
