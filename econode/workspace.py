@@ -12,6 +12,7 @@ import os
 import signal
 import subprocess
 import threading
+import time
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, closing, suppress
 from functools import partial
@@ -37,6 +38,7 @@ from econode.node import Node
 from econode.problem import Problem
 
 _SIGNAL_SECONDS = 5.0
+_CLEAN_UP_SECONDS = 0.25
 
 
 class _StepDisplay(ProgramDisplay):
@@ -175,7 +177,11 @@ class Workspace:
                 error if isinstance(error, Problem) else Problem("system", str(error))
             )
             return OWN_FAILURE_EXIT_CODE, False
-        except BaseException:
+        except BaseException as error:
+            if isinstance(error, KeyboardInterrupt):  # as with `subprocess`, it may clean up
+                with suppress(Problem):
+                    step.send_signal(signal.SIGINT, _SIGNAL_SECONDS)
+                time.sleep(_CLEAN_UP_SECONDS)
             kill()
             raise
         finally:

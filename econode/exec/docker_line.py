@@ -53,7 +53,9 @@ def _translate(words: list[str]) -> tuple[str, list[str]]:
             options += more
         else:
             unmatched.append(name)
-    line = ["econode", "exec", *options, *(["--", *words[1:]] if words[1:] else [])]
+    # The image's own entry point still precedes this program, so the option stays unmatched.
+    command = [*filter(None, [dict(given).get("--entrypoint")]), *words[1:]]
+    line = ["econode", "exec", *options, *(["--", *command] if command else [])]
     for target in sorted(volumes, key=len, reverse=True):  # files keep their paths of home
         inside = re.compile(rf"(?<![\w./]){re.escape(target)}(?![\w.-])")
         source = volumes[target].replace("\\", "\\\\")

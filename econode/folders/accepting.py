@@ -103,7 +103,10 @@ class Acceptance:
             steps, accepted = self._plan(wanted, choice, report)
             placer = Placer(self._tree, self._job, report)
             placer.place(steps.values())
-            self._history.put(name_placed_topic(self._job), placer.placed)
+            # A workspace no longer has a version that an edit has replaced, and must get it again.
+            replaced = {held.entry.path for held in accepted if held.is_replaced_by_edit}
+            placed = {path: x for path, x in placer.placed.items() if path not in replaced}
+            self._history.put(name_placed_topic(self._job), placed)
             self._results.drop([x for x in accepted if x.entry.path not in report.refused])
             report.replaced = {held.entry.path for held in accepted if held.local}
         report.held = self.list_held()

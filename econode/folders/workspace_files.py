@@ -193,7 +193,13 @@ class WorkspaceFiles:
         own = [x for x in results.list_all() if x.run == self._job and x.entry.path in paths]
         kept = [
             msgspec.structs.replace(
-                held, run=run, runs=[run], reason=Hold.CHANGED, counts=False, set_root=b""
+                held,
+                run=run,
+                runs=[run],
+                reason=Hold.CHANGED,
+                counts=False,
+                set_root=b"",
+                is_replaced_by_edit=True,
             )
             for held in own
             if held.entry.kind is Kind.FILE

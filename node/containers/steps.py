@@ -112,6 +112,11 @@ class Steps:
 
         lines = [f"{line} 2>/dev/null" for line in list_removals(made, "-f")]  # it spares folders
         lines += [f"{line} || exit" for line in list_removals(replaced, "-rf")]
+        # Python would take a module's byte code for current if size and second were the same.
+        for folder, name in (os.path.split(x) for x in replaced if x.endswith(".py")):
+            stem = os.path.join(spec.path, folder, "__pycache__", name.removesuffix("py"))
+            remove = shlex.join([*name_program(spec, REMOVE), "-f", "--", stem])
+            lines.append(f'for x in {shlex.quote(stem)}*; do [ ! -e "$x" ] || {remove}*; done')
         source = f"{STEPS_FOLDER}/{files.name}/."
         lines.append(f"exec {shlex.join([*name_program(spec, COPY), '-RPp', source, spec.path])}")
         return await self.start(encode_script(lines), has_input=False, is_merged=True)

@@ -234,6 +234,7 @@ def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
         ("-it -w /src -v@:/src:ro -e A=/src/b gcc", "--image gcc --tty --env A=@/b"),
         ("-p 127.0.0.1:80:8080 --gpus=all -u 5 x", "--image x --port 80:8080 --gpus 1"),
         ("--mount type=bind,src=/big,dst=/d x ls /d", "--image x --include /big -- ls /big"),
+        ("--entrypoint sh x -c a", "--image x -- sh -c a (that has nothing for --entrypoint)"),
         ("--network host x", "--image x (that has nothing for --network)"),
     ],
 )

@@ -76,11 +76,13 @@ def test_edits_go_results_come_and_a_conflict_loses_nothing(user):
         assert (done.stdout, list(done.summary.held)) == ("mine", ["a.py"])
         assert "changed on both sides: a.py" in done.summary.notes[0]
         assert user.type("job", "shell", space.job, "--", "cat", "r.csv")[0] == "2\n3\n"
-        sh(space, "rm r.csv; echo 4 >s.csv")
-    assert (user.read_job()["state"], (user.folder / "a.py").read_text()) == ("done", "mine")
+        commands.fetch(space.job, accept=["a.py"])
+        assert sh(space, "cat a.py; rm r.csv; echo 4 >s.csv").stdout == "theirs\n"
+        for number in "123":  # within one second, and of one size
+            (user.folder / "m.py").write_text(f"print({number})")
+            assert sh(space, "python -c 'import m'").stdout == f"{number}\n"
+    assert (user.read_job()["state"], (user.folder / "a.py").read_text()) == ("done", "theirs\n")
     assert [path.name for path in user.folder.glob("*.csv")] == ["s.csv"]
-    commands.fetch(space.job, accept=["a.py"])
-    assert (user.folder / "a.py").read_text() == "theirs\n"
 
 
 def test_edits_survive_leftovers_repeats_and_a_step_that_does_not_start(user, monkeypatch):
