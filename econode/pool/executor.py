@@ -195,6 +195,8 @@ class Executor(concurrent.futures.Executor):
         seeks_files = cache or bool(self._rules.roots)
         is_checked = checks != "none"
         policy = self._make_policy(needs, checks, cache, [*trust, *listed])
+        if local is None and not needs and self._local_workers:  # no limit was asked for
+            policy = policy._replace(spare_workers=1)
         self._dispatcher = _make_dispatcher(policy, self._tolerances.alike)
         trusted = Trust(trust, listed, self._list_trusted, self._dispatcher)
         self._rules = self._rules._replace(trusted=trusted)
@@ -207,7 +209,7 @@ class Executor(concurrent.futures.Executor):
         self._prepare_buying(caller, record, Offer(self._rules, store, env), progress)
         if absence is not None and not finish(self._direct.has_sellers()):
             self._network.warn_working_alone(absence)
-        self._start(policy.workers, self._tolerances.alike)
+        self._start(policy.workers + policy.spare_workers, self._tolerances.alike)
 
     def _list_trusted(self) -> list[str]:
         return finish(self._market.list_trusted())

@@ -46,6 +46,7 @@ class Plan:
     """Whether each result has a part that differs from run to run."""
     call_bytes: int = 0
     """The size of the argument that each call has for itself."""
+    spare_workers: int = 0
 
     def compute_home_seconds(self) -> float:
         """The job's time in a process pool."""
@@ -100,4 +101,4 @@ def draw_plan(seed: int) -> Plan:
         has_timing=chance.random() < 0.2,
     )
     trusted = (replace(x, is_trusted=x.kind != "lies" and chance.random() < 0.2) for x in sellers)
-    return replace(plan, sellers=tuple(trusted))
+    return replace(plan, sellers=tuple(trusted), spare_workers=seed % 2 * plan.runs_here)

@@ -51,7 +51,9 @@ class World:
         listed = [{"peer": x.peer, "passed": x.passed, "suspect": False} for x in plan.sellers]
         records.update(records.make_report(), listed)
         trusted = frozenset(x.peer for x in plan.sellers if x.is_trusted and plan.checks != "all")
-        policy = Policy(plan.workers, plan.checks, trusted=trusted)
+        policy = Policy(
+            plan.workers, plan.checks, trusted=trusted, spare_workers=plan.spare_workers
+        )
         self.scheduler = Scheduler(policy, records, self._agree)
         self.workload = Workload(runs_here=plan.runs_here)
         self.calls = [Call(*each, plan.call_bytes) for each in enumerate(plan.seconds)]
@@ -160,7 +162,8 @@ class World:
 
     def _start_run(self, run: Run) -> None:
         self._runs.add(run)
-        _require(len(self._runs) <= self.plan.workers, "more runs than workers")
+        spare = self.plan.spare_workers if run.check and run.check.is_first else 0
+        _require(len(self._runs) <= self.plan.workers + spare, "more runs than workers")
         _require(self.plan.runs_here or run.is_imitation, "a call runs at home against the policy")
         if run.item in self.ends and not run.is_imitation:
             self._end_run(run, None)

@@ -296,17 +296,34 @@ class Checking:
             if self._sampling.is_too_late(check, state.now - since_s):
                 state.close_check(check)
                 continue
-            item = check.item
-            is_useful = (
-                item.workload.runs_here and item in item.workload.out and not check.needs_study
-            )
-            check.run = Run(
-                item, state.now, is_alone=False, check=check, is_imitation=not is_useful
-            )
-            check.run.is_study = check.needs_study
-            state.start_run(check.run)
+            self._start_here(check)
             return True
         return False
+
+    def start_first_on_spare(self) -> None:
+        """Start a first check beside the busy workers, if they are running the job's last round.
+
+        All of the seller's results wait for that check. In a job of one round, it would begin only
+        when all else has ended, and so double the job's time.
+        """
+        state = self._state
+        check, since_s = next(iter(state.home_checks.items()), (None, inf))
+        if check is None or not check.is_first or check.needs_study or check.item.workload.waiting:
+            return
+        if len(state.runs) >= state.policy.workers + state.policy.spare_workers:
+            return
+        if state.now < since_s + SHORT_SECONDS:  # short items soon free a worker
+            state.wake_at(since_s + SHORT_SECONDS)
+            return
+        del state.home_checks[check]
+        self._start_here(check)
+
+    def _start_here(self, check: Check) -> None:
+        state, item = self._state, check.item
+        is_useful = item.workload.runs_here and item in item.workload.out and not check.needs_study
+        check.run = Run(item, state.now, is_alone=False, check=check, is_imitation=not is_useful)
+        check.run.is_study = check.needs_study
+        state.start_run(check.run)
 
     def _awaits_other_study(self, check: Check) -> bool:
         """Whether the check needs a study, and one of the same workload is already running."""

@@ -32,6 +32,8 @@ class Policy(NamedTuple):
     """Whether this machine may begin a check before the seller's result has come."""
     trusted: frozenset[str] = frozenset()
     """The sellers whose results are not sampled, and who are never blamed for a difference."""
+    spare_workers: int = 0
+    """Further workers, for a first check that would otherwise add a round to the job."""
 
 
 class Variation(NamedTuple):

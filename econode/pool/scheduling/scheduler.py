@@ -112,6 +112,7 @@ class Scheduler:
             self._fill_sellers(workload)
         self.checking.release_passed()
         self._fill_workers()
+        self.checking.start_first_on_spare()
         if state.now >= self._next_sweep_s or not state.items:
             self._next_sweep_s = state.now + _SWEEP_SECONDS
             sending.cancel_needless(state)

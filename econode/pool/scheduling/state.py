@@ -53,7 +53,7 @@ class State:
 
     @property
     def idle_workers(self) -> int:
-        return self.policy.workers - len(self.runs)
+        return max(0, self.policy.workers - len(self.runs))
 
     def wake_at(self, time_s: float) -> None:
         self.wake_s = min(self.wake_s, time_s)

@@ -125,6 +125,14 @@ def test_a_known_partners_spare_slot_saves_the_round_of_the_first_check():
     assert world.scheduler.checking.passed == 1
 
 
+@pytest.mark.parametrize(("spare_workers", "rounds"), [(0, 2), (1, 1)])
+def test_a_spare_worker_saves_the_round_of_a_new_partners_first_check(spare_workers, rounds):
+    partner = seller(slots=32, keeps_runs=True)
+    world = run([1_800] * 32, partner, runs_here=True, spare_workers=spare_workers)
+    assert world.seconds == pytest.approx(rounds * 1_800, rel=0.01)
+    assert world.scheduler.checking.passed == 1
+
+
 def test_the_first_check_can_be_any_call_of_the_first_wave():
     worlds = [run([5] * 8, seller(slots=8, passed=99), seed=seed) for seed in range(60)]
     assert {list_actions(x, actions.StartRun)[0].run.item.number for x in worlds} == set(range(8))
