@@ -56,7 +56,11 @@ class Command(subprocess.Popen[Any]):
         return self._handover.read_summary(self.wait())
 
     def send_signal(self, sig: int) -> None:
-        """Signal the command's process group at the partner, as `terminate` and `kill` do."""
+        """Signal the command's process group at the partner, as `terminate` and `kill` do.
+
+        Args:
+            sig: The signal, such as `signal.SIGTERM`.
+        """
         if self.poll() is None and not self._handover.pass_signal(sig):
             super().send_signal(sig)
 

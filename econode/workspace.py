@@ -177,7 +177,7 @@ class Workspace:
                 error if isinstance(error, Problem) else Problem("system", str(error))
             )
             return OWN_FAILURE_EXIT_CODE, False
-        except BaseException as error:
+        except BaseException as error:  # whatever ends the wait must also end the step
             if isinstance(error, KeyboardInterrupt):  # as with `subprocess`, it may clean up
                 with suppress(Problem):
                     step.send_signal(signal.SIGINT, _SIGNAL_SECONDS)

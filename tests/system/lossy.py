@@ -2,6 +2,7 @@
 
 import itertools
 import json
+import re
 import sqlite3
 import threading
 import uuid
@@ -126,7 +127,7 @@ class Asker:
         a function that counts; it must grow by `times`. Without one, the route changes nothing
         but what its body or its path names."""
         node, (method, template) = node or self.node, route.split()
-        path = template.format(prefix=at, name=at, id=at, poll=at, proposal=at, peer=at)
+        path = re.sub(r"\{\w+\}", lambda _: str(at), template)
         content = body if isinstance(body, bytes) else json.dumps(body).encode()
         count = self._make_count(node, effect, params.get("committee", "main"))
         before = count()

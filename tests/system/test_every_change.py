@@ -274,6 +274,13 @@ def queue(w: Walk) -> None:
     with pytest.raises((econode.Error, Problem), match=r"no partner|commands can be paid"):
         w.ask("POST /v1/commands", {"argv": ["true"]})
     w.ask.asked.add("POST /v1/commands")
+    for route, body in (
+        ("POST /v1/jobs/{prefix}/steps", {"argv": ["true"]}),
+        ("POST /v1/jobs/{prefix}/steps/{step}/cancel", b""),
+    ):
+        with pytest.raises((econode.Error, Problem)):  # a sweep has no container of its own
+            w.ask(route, body, at=job)
+        w.ask.asked.add(route)
     w.ask("POST /v1/queue/drain")
     with pytest.raises((econode.Error, Problem), match=job[:8]):
         w.ask("POST /v1/queue/{prefix}/cancel", at=job)
