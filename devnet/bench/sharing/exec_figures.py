@@ -16,6 +16,7 @@ from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.report import Recorder, Report
+from devnet.bench.sharing.exec_bulk import compare_bulk
 from devnet.bench.sharing.exec_image import compare_starts
 from devnet.bench.sharing.exec_loop import compare_edits, compare_streams
 from devnet.bench.sharing.exec_ways import Exec, open_ways
@@ -42,6 +43,8 @@ def measure(rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: 
             _compare(recorder, top, {way.name: way.run for way in ways}, rounds)
     with open_ways(directory, None) as (top, ways):
         compare_edits(recorder, top, ways, rounds, "LAN")
+        if not is_loop_only:
+            compare_bulk(recorder, top, ways, rounds)
     if has_sizes:
         with tempfile.TemporaryDirectory(prefix="econode-exec-", dir=directory) as name:
             _measure_sizes(recorder, Path(name).resolve(), rounds)

@@ -68,12 +68,16 @@ class Ssh:
 
     name = "rsync and ssh"
 
-    def __init__(self, command: list[str], host: str) -> None:
+    def __init__(self, command: list[str], host: str, rsync_options: str = "-az") -> None:
         self._command = command
         self._host = host
+        self._rsync_options = rsync_options
+
+    def use_rsync_options(self, options: str) -> "Ssh":
+        return Ssh(self._command, self._host, options)
 
     def run(self, project: Path, argv: Sequence[str] = ("true",)) -> None:
-        rsync = ["rsync", "-az", "-e", shlex.join(self._command)]
+        rsync = ["rsync", self._rsync_options, "-e", shlex.join(self._command)]
         rsync.append(f"--rsync-path={shutil.which('rsync')}")
         copy = f"{project}-copy/"
         _run([*rsync, f"{project}/", f"{self._host}:{copy}"])

@@ -1,0 +1,65 @@
+"""Measures a large file of random bytes on its way out and back, beside rsync and the floor."""
+
+import filecmp
+import os
+import shutil
+import time
+from collections import defaultdict
+from collections.abc import Sequence
+from pathlib import Path
+
+from devnet.bench.report import Recorder
+from devnet.bench.sharing import transfer_floor
+from devnet.bench.sharing.exec_ways import Ssh, Way
+from node.problem import Problem
+
+_MEGABYTES = 400
+_BYTES = _MEGABYTES * 10**6
+_FLOORS = {"the floor": False, "the floor with SHA-256": True}
+
+
+def compare_bulk(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
+    # On a fast line, rsync is quicker if it neither compresses nor looks for differences.
+    ways = [way.use_rsync_options("-aW") if isinstance(way, Ssh) else way for way in ways]
+    seconds = defaultdict[str, list[float]](list)
+    for number in range(rounds):
+        for index, way in enumerate(ways):
+            (folder := top / f"bulk-{number}-{index}").mkdir()
+            out_s, back_s = _time_both_directions(way, folder / "project")
+            seconds[f"out: {way.name}"].append(out_s)
+            seconds[f"back: {way.name}"].append(back_s)
+            shutil.rmtree(folder)
+        for name, hashes in _FLOORS.items():
+            seconds[f"on loopback: {name}"].append(_time_floor(top, hashes))
+    for name, times in sorted(seconds.items()):
+        recorder.add(f"{_MEGABYTES} MB {name}", "s", times)
+
+
+def _write_random(path: Path) -> None:
+    with path.open("wb") as file:
+        file.writelines(os.urandom(10**6) for _ in range(_MEGABYTES))
+
+
+def _time_both_directions(way: Way, project: Path) -> tuple[float, float]:
+    project.mkdir()
+    way.run(project)
+    _write_random(project / "in.dat")
+    began_s = time.monotonic()
+    way.run(project, ["test", "-s", "in.dat"])
+    sent_s = time.monotonic()
+    way.run(project, ["sh", "-c", f"head -c {_BYTES} /dev/urandom >out.dat"])
+    ended_s = time.monotonic()
+    if not (result := project / "out.dat").exists() or result.stat().st_size != _BYTES:
+        raise Problem("bench", f"the result did not come home by {way.name}")
+    return sent_s - began_s, ended_s - sent_s
+
+
+def _time_floor(top: Path, hashes: bool) -> float:
+    source, target = top / "floor-in.dat", top / "floor-out.dat"
+    _write_random(source)
+    elapsed_s = transfer_floor.time_copy(source, target, hashes)
+    if not filecmp.cmp(source, target, shallow=False):
+        raise Problem("bench", "the floor's copy differs from its source")
+    source.unlink()
+    target.unlink()
+    return elapsed_s
