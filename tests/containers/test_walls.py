@@ -251,10 +251,11 @@ async def test_a_pause_and_a_cancellation_reach_all_processes(tmp_path):
         async with start(tmp_path, DETACHING) as (container, output):
             await output.receive_some()
             pids = list_descendants(others)
+            inner = set(pids) - {container.pid}  # bubblewrap is stopped until the command's end
             container.set_frozen(True)
-            await until(lambda: count_in_state(pids, "T") == 2)
+            await until(lambda: count_in_state(inner, "T") == 2)
             container.set_frozen(False)
-            assert count_in_state(pids, "T") == 0
+            assert count_in_state(inner, "T") == 0
             scope.cancel()
             await container.wait(trio.current_time)
     assert count_in_state(pids, "Z") == len(pids)

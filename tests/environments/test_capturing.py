@@ -137,7 +137,7 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     buyer.install_editable("outer", tmp_path / "library")
     (buyer.folder / "econode.toml").write_text('include = ["../library"]')
     consent = Consent(bytes(buyer.folder))
-    options = SimpleNamespace(argv=["python"], variables=buyer.variables, tools=())
+    options = SimpleNamespace(argv=["python"], variables=buyer.variables, tools=(), image="")
     packer = EnvironmentPacker(options, SimpleNamespace(print_status_once=print))
     checker = SimpleNamespace(
         _consent=consent, _environment_packer=packer, targets={"bob": Target()}

@@ -75,6 +75,11 @@ class Holder(User):
 
         self.lab.wait(self.right.buyer, has_bid, "get a bid")
 
+    def wait_function_offer(self):
+        """A node that has just restarted bids for commands before its offer is in the ledger."""
+        (seller,) = set(self.lab.names) - {self.right.buyer}
+        self.lab.wait_offer(self.right.buyer, "native", self.lab.peer_ids[seller])
+
     def read_job(self):
         return self.lab.ask(self.right.buyer, "/v1/jobs")["jobs"][0]
 
@@ -164,6 +169,7 @@ def test_a_running_executor_notices_the_end_of_trust(house, tmp_path, monkeypatc
     monkeypatch.setattr("econode.pool.trust.FRESH_SECONDS", 0)
     holder = Holder(house, tmp_path, "trust")
     holder.give()
+    holder.wait_function_offer()
     number = int.from_bytes(os.urandom(4))
     with econode.Executor(node=house.connect("owner"), local=0, cache=True) as pool:
         assert pool.submit(lambda: lambda: 7).result(120)() == 7
@@ -181,6 +187,7 @@ def test_a_running_executor_notices_the_end_of_trust(house, tmp_path, monkeypatc
 def test_a_later_call_sees_the_owners_change_to_a_granted_folder(house, tmp_path):
     holder = Holder(house, tmp_path, "read")
     holder.give()
+    holder.wait_function_offer()
     path = house.folder / "data/deep/table"
     path.parent.mkdir()
     with econode.Executor(node=house.connect("partner"), local=0, checks="none") as pool:
