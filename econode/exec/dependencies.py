@@ -15,9 +15,8 @@ from econode.folders.project import Project
 from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.machine.platforms import MACHINE, read_glibc
+from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
 from econode.project import languages
-from econode.project.distributions import GLIBC_SYMBOL_VERSION, PROGRAM_MAGIC
 from econode.project.target import Target
 
 _FOLDER = b".dependencies"

@@ -43,6 +43,7 @@ from econode.formats.commands.streams import MAIN_TERMINAL, Open
 from econode.machine.machine_size import count_cores
 from econode.pool.termination import start_thread
 from econode.problem import Problem
+from econode.project.file_kinds import compile_patterns
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
 
@@ -415,6 +416,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     try:
         follow = partial(command.follow, write, partial(display.show_phase, seller.name))
         _prepare_interaction(launch, command, order)
+        compile_patterns()  # the seller is starting the container meanwhile
         outcome = _attend_terminal(command, follow) if order.has_terminal else follow()
     except Problem as problem:
         if forwarder.interrupts:

@@ -17,6 +17,7 @@ from econode.formats.commands.manifest import (
     make_key,
 )
 from econode.formats.commands.messages import BATCH_BYTES, ENCLOSED_BYTES_MAX
+from econode.machine.syncing import begin_sync
 
 READ_FLAGS = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
 _CREATE_FLAGS = os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW
@@ -110,14 +111,23 @@ def choose_enclosed(manifest_keys: list[bytes], file_keys: list[bytes]) -> list[
 
 
 def write_file(
-    path: bytes, entry: Entry, chunks: Iterator[bytes], owner: tuple[int, int] | None
+    path: bytes,
+    entry: Entry,
+    chunks: Iterator[bytes],
+    owner: tuple[int, int] | None,
+    is_synced_later: bool = False,
 ) -> Stamp:
     """Create the entry's file, consuming as many of the `chunks` as it needs."""
     descriptor = os.open(path, _CREATE_FLAGS, 0o600)
+    size = flushed = 0
     try:
         for chunk in islice(chunks, len(entry.content) // KEY_BYTES):
             if os.write(descriptor, chunk) != len(chunk):
                 raise OSError(0, "the disk is full")
+            size += len(chunk)
+            if is_synced_later and size - flushed >= LARGE_BYTES:
+                begin_sync(descriptor, flushed)
+                flushed = size
         if owner is not None:
             os.fchown(descriptor, *owner)
         os.fchmod(descriptor, entry.mode)

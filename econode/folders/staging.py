@@ -51,7 +51,8 @@ def stage(
         staged = {}
         for number, entry in enumerate(files):
             staged[entry.path] = b"%b/%b-%d" % (folder, tag, number)
-            write_file(staged[entry.path], replace(entry, mode=0o600), chunks, None)
+            private = replace(entry, mode=0o600)
+            write_file(staged[entry.path], private, chunks, None, is_synced_later=True)
         yield staged
     finally:
         shutil.rmtree(folder, ignore_errors=True)

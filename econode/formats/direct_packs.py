@@ -100,6 +100,11 @@ class FrameParser:
     def __init__(self) -> None:
         self._unread = bytearray()
 
+    @property
+    def is_partial(self) -> bool:
+        """Whether a frame has begun and is not complete."""
+        return bool(self._unread)
+
     def feed(self, data: bytes | bytearray) -> Iterator[tuple[bytes, int, memoryview]]:
         """Add received bytes, and yield the kind, the pack's number and the body of each frame that
         is now complete. Raises InvalidPack."""

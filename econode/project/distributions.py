@@ -16,15 +16,12 @@ from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from econode.machine.environments import normalize
-from econode.machine.platforms import Glibc
+from econode.machine.platforms import ELF_MAGIC, GLIBC_SYMBOL_VERSION, PROGRAM_MAGIC, Glibc
 
 METADATA_SUFFIXES = (".dist-info", ".egg-info")
 _HEAD_BYTES = 4_096
 _LIBRARY = re.compile(r"\.(so|dylib)(\.[0-9]+)*$")
 _COMPILER_INPUTS = (".c", ".cc", ".cpp", ".pyx", ".f", ".f90", ".rs")
-_ELF_MAGIC = b"\x7fELF"
-PROGRAM_MAGIC = (_ELF_MAGIC, b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
-GLIBC_SYMBOL_VERSION = re.compile(rb"\0GLIBC_2\.([0-9]{1,3})")
 
 
 class Distribution:
@@ -139,7 +136,7 @@ class Distribution:
     def find_needed_glibc(self) -> Glibc:
         """The oldest glibc that loads its compiled files. A local build's tag does not tell."""
         minors = [0]
-        for path in () if self.is_pure else self._find_files((_ELF_MAGIC,)):
+        for path in () if self.is_pure else self._find_files((ELF_MAGIC,)):
             with (
                 path.open("rb") as file,
                 mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content,

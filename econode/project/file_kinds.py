@@ -16,6 +16,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
+from econode.text.patterns import compile_later
 
 
 class FileKind(IntEnum):
@@ -35,7 +36,7 @@ class FileKind(IntEnum):
 
 def _compile_suffix_pattern(suffixes: str) -> re.Pattern[str]:
     compressed = r"(\.(gz|z|bz2|xz|lzma|lz4|zst|br|zip))?"
-    return re.compile(rf"\.({'|'.join(suffixes.split())}){compressed}$", re.IGNORECASE)
+    return compile_later(rf"\.({'|'.join(suffixes.split())}){compressed}$", re.IGNORECASE)
 
 
 _DATA_SUFFIX = _compile_suffix_pattern("""
@@ -47,14 +48,14 @@ _DATA_SUFFIX = _compile_suffix_pattern("""
     geojson gpkg shp shx dbf prj kml gpx la[sz] ply stl obj glb gltf pcd vt[kuip]
     fa fasta fastq fq [sb]am bai vcf bed gff3? gtf pdb cif sdf mol2? smi xyz dcd xtc
 """)
-_RESULT_NAME = re.compile(
+_RESULT_NAME = compile_later(
     r"""^events\.out\.tfevents\. | (^|[-_.])(log|stdout|stderr)([-_.]?\d+)*\.txt$
     | (^|[-_.])(metrics?|results?|scores?|summary|history|stats|predictions|report|loss(es)?
         |timings?)([-_.][\w.-]+)?\.json$
     """,
     re.IGNORECASE | re.VERBOSE,
 )
-_SETTINGS_NAME = re.compile("conf|cfg|setting|param|option|schema|args", re.IGNORECASE)
+_SETTINGS_NAME = compile_later("conf|cfg|setting|param|option|schema|args", re.IGNORECASE)
 _TEXT_SUFFIX = _compile_suffix_pattern("txt text")
 _STRUCTURED_SUFFIX = _compile_suffix_pattern("json ya?ml toml md xml")
 _RESULT_FOLDERS = ("results", "out", "output", "outputs", "runs", "logs", "reports")
@@ -84,7 +85,7 @@ _HANDWRITTEN_SUFFIX = _compile_suffix_pattern("""
     sed
 """)
 """Source code that no tool runs unasked. A new file is merely unknown; the user's is protected."""
-_TOOL_SETTINGS = re.compile(
+_TOOL_SETTINGS = compile_later(
     r"""\.(git\w*|env.*|venv|econode.*|vscode|idea|zed|devcontainer|claude|cursor|codex|gemini
         |agents?|windsurf|continue|husky|circleci|ci|cargo|mvn|yarn|ssh|jupyter|ipython|renviron
         |.*(rc|profile|ignore|rules|init|config|-versions?|\.(ya?ml|toml|jsonc?|cfg|ini)))
@@ -92,7 +93,7 @@ _TOOL_SETTINGS = re.compile(
     re.IGNORECASE | re.VERBOSE,
 )
 """Hidden names that tools obey. Other hidden names count as state, which is held as well."""
-_CODE_NAME = re.compile(
+_CODE_NAME = compile_later(
     r"""^[~-] | [$`] | ^econode(\.toml|-results)$
     | ^(uv|poetry|pixi|pdm|cargo|yarn|renv|flake|composer)\.lock$ | \.py\.lock$
     | ^((gnu)?make|just|docker|container|rake|gem|pip|snake|vagrant|jenkins|proc|brew|tilt)file\b
@@ -242,6 +243,13 @@ class RecordedClassifier(Classifier):
         above = map(str, (Path(name), *Path(name).parents))
         recorded = (FileKind(self._facts.least_kinds.get(x, FileKind.DATA)) for x in above)
         return max(super()._classify_folder(name), *recorded)
+
+
+def compile_patterns() -> None:
+    """Compile the patterns that each delivery needs. Call this while there is time to spare."""
+    _classify_name("")
+    _DATA_SUFFIX.search("")
+    _RESULT_NAME.search("")
 
 
 def has_source_suffix(name: str) -> bool:

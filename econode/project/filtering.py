@@ -5,11 +5,12 @@ import re
 from enum import Enum
 
 from econode.project.file_sets import HIDDEN_STORE_FILES
+from econode.text.patterns import compile_later
 
 RESULTS_FOLDER = "econode-results"
 CACHE_FOLDERS = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
 """Cache folders, which are neither uploaded to a seller nor downloaded from it."""
-_KEY_FILE = re.compile(
+_KEY_FILE = compile_later(
     r"\.(p12|pfx|p8|ppk|jks|keystore|kdbx|env|tfstate|ovpn)$"
     r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|kubeconfig)$"
     r"|^(_?netrc|htpasswd|pgpass(\.conf)?|rclone\.conf|s3cfg|logins\.json|key[34]\.db)$"
@@ -21,21 +22,21 @@ _KEY_FILE = re.compile(
     re.IGNORECASE,
 )
 """Names of files that exist to hold secrets."""
-_DOUBTFUL_FILE = re.compile(
+_DOUBTFUL_FILE = compile_later(
     r"\.(pem|key|gpg|token|tfvars|tfvars\.json)$|^id_(rsa|dsa|ecdsa|ed25519)|^\.npmrc$"
     r"|(^|[-_.])(secrets?|credentials?|passwords?|api[-_]?keys?|service[-_]?account)([-_.]|$)"
     r"|(^|[-_.])(key|token|cookies)\.(json|txt|pickle|pkl|sqlite|ya?ml)$",
     re.IGNORECASE,
 )
 """Names that ordinary files have too, such as a certificate or `reset_password.html`."""
-_BACKUP_ENDING = re.compile(
+_BACKUP_ENDING = compile_later(
     r"([-_. ](bak|backup|bkp|old|orig|save|copy|tmp|swp|gz)\d*|[-.~]\d+| \(\d+\)|[~#])$",
     re.IGNORECASE,
 )
 """The end of a backup's name, such as `.bak`, `.1` or `~`."""
-_COPY_MARK = re.compile(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
+_COPY_MARK = compile_later(r"^#|( \(\d+\)|( -)? copy( \d+)?)(?=\.)", re.IGNORECASE)
 """The part of a name that marks a copy, as in `key (2).json` or `key - Copy.json`."""
-_EDITOR_FILE = re.compile(
+_EDITOR_FILE = compile_later(
     rb"\.(DS_Store|idea|vscode|ipynb_checkpoints|virtual_documents|Rproj\.user|[_#~].*|.*\.sw[a-p])"
 )
 _VERSION_CONTROL = {b".git", b".hg", b".svn", b".jj"}

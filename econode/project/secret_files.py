@@ -13,6 +13,8 @@ from collections import Counter
 from collections.abc import Iterator
 from itertools import filterfalse
 
+from econode.text.patterns import compile_later
+
 _PREFIXES = b"""
     AGE-SECRET-KEY- AIK_ AQ.Ab8 BBDC- CCDB1_ CCIPAT_ CCIPRJ_ CLOJARS_ FLWSECK GOCSPX- GR1348941
     HRKU- KGAT_ NRAK- PMAK- PMAT- SG. SWMKEY- SWMTKN- aact_ api_live api_org_ apify_api_ apk_user_
@@ -57,12 +59,12 @@ _FORMATS = (
     rb".{32}-us\d\d?",  # Mailchimp
 )
 """Whole tokens whose beginning alone would also match ordinary data."""
-_PREFIXED = re.compile(b"|".join(map(re.escape, _PREFIXES.split())))
-_FORMATTED = re.compile(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
+_PREFIXED = compile_later(b"|".join(map(re.escape, _PREFIXES.split())))
+_FORMATTED = compile_later(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
 _EQUAL_LENGTH_IDS_MIN = 100
 _WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x in range(256))
 """A translation table that turns a token's characters into `w`, and all others into spaces."""
-_LONG_WORD = re.compile(b"w" * 20 + b"w*")
+_LONG_WORD = compile_later(b"w" * 20 + b"w*")
 
 _KEY_MARKS = (
     b"PRIVATE KEY-----",
@@ -71,7 +73,7 @@ _KEY_MARKS = (
     b"PuTTY-User-Key-File-",
     b"BEGIN OpenVPN Static key",
 )
-_KEY_BODY = re.compile(rb"(?=[A-Za-z+/]{0,31}\d)[A-Za-z0-9+/]{32}")
+_KEY_BODY = compile_later(rb"(?=[A-Za-z+/]{0,31}\d)[A-Za-z0-9+/]{32}")
 _KEY_HEADER_BYTES = 400
 """A key's body begins this soon after its mark. Programs that read keys have only the mark."""
 _ENCODED_KEY_MARKS = (b"UFJJVkFURSBLRVktLS0t", b"UklWQVRFIEtFWS0tLS0t", b"SVZBVEUgS0VZLS0t")
@@ -79,18 +81,18 @@ _ENCODED_KEY_MARKS = (b"UFJJVkFURSBLRVktLS0t", b"UklWQVRFIEtFWS0tLS0t", b"SVZBVE
 
 # The patterns from here to `_PUBLIC_NAME` apply to text in lower case.
 _PASSWORD_CONTEXTS = (
-    re.compile(rb"://[\w.%@+-]{0,80}+:([^\s/@\"'<>,]{1,200}+)@[\w\[]"),
-    re.compile(rb"curl [^\n]{0,120}-(?:u|-user)[ =][\"']?[\w.@-]{1,60}+:([^\s\"']{4,200})"),
-    re.compile(rb"machine [\w.-]{1,80}+\s{1,9}login \S{1,80}+\s{1,9}password (\S{1,200})"),
+    compile_later(rb"://[\w.%@+-]{0,80}+:([^\s/@\"'<>,]{1,200}+)@[\w\[]"),
+    compile_later(rb"curl [^\n]{0,120}-(?:u|-user)[ =][\"']?[\w.@-]{1,60}+:([^\s\"']{4,200})"),
+    compile_later(rb"machine [\w.-]{1,80}+\s{1,9}login \S{1,80}+\s{1,9}password (\S{1,200})"),
 )
 _TOKEN_CONTEXTS = (
-    re.compile(rb"bearer ([\w.~+/-]{16,200})"),
-    re.compile(rb"authorization[\"':= \]]{1,6}+[a-z-]{3,10}+ ([\w.~+/-]{12,200})"),
-    re.compile(rb"hooks(?:\.slack\.com/[a-z]{8,9}|/\d{17,20})/([\w/+-]{40,200})"),
-    re.compile(rb"/incomingwebhook/(\w{32})"),
-    re.compile(rb"astracs:([\w:]{20,200})"),
-    re.compile(rb"_gitlab_session=(\w{32})"),
-    re.compile(rb"&sig=([\w%+/]{40,200})"),
+    compile_later(rb"bearer ([\w.~+/-]{16,200})"),
+    compile_later(rb"authorization[\"':= \]]{1,6}+[a-z-]{3,10}+ ([\w.~+/-]{12,200})"),
+    compile_later(rb"hooks(?:\.slack\.com/[a-z]{8,9}|/\d{17,20})/([\w/+-]{40,200})"),
+    compile_later(rb"/incomingwebhook/(\w{32})"),
+    compile_later(rb"astracs:([\w:]{20,200})"),
+    compile_later(rb"_gitlab_session=(\w{32})"),
+    compile_later(rb"&sig=([\w%+/]{40,200})"),
 )
 _ASSIGNMENT = (
     rb"(?P<operator>(?:[\"']\]?)?+(?:: str(?= =))?+[ \t]{0,40}+"
@@ -101,7 +103,7 @@ _ASSIGNMENT = (
 _PASSWORD = rb"(?P<value>(?(quote)[^\n\"']{4,200}+|[^\s\"'<;]{4,200}+))"
 _TOKEN = rb"(?P<value>[\w.~+/=:!@#$%^*-]{16,200}+)(?![(\[])"
 _PASSWORD_SETTINGS = tuple(
-    re.compile(name + _ASSIGNMENT + _PASSWORD)
+    compile_later(name + _ASSIGNMENT + _PASSWORD)
     for name in (
         rb"pass(?:word|wd|phrase|(?<=db_pass)|(?<=smtp_pass)|(?<=mail_pass))",
         rb"pwd",
@@ -109,19 +111,19 @@ _PASSWORD_SETTINGS = tuple(
     )
 )
 _TOKEN_SETTINGS = tuple(
-    re.compile(name + rb"(?:s|_?\d|[_-](?:base|data|dev|prod|value))?+" + _ASSIGNMENT + _TOKEN)
+    compile_later(name + rb"(?:s|_?\d|[_-](?:base|data|dev|prod|value))?+" + _ASSIGNMENT + _TOKEN)
     for name in (b"key", b"token", b"secret", b"pass", b"auth", b"credential")
 )
-_SECRET_NAME = re.compile(
+_SECRET_NAME = compile_later(
     rb"(?:pass(?:word|wd|phrase)|secret|(?:api|access|secret|private|auth|refresh)"
     rb"[ _-]?(?:key|token))$"
 )
-_PUBLIC_NAME = re.compile(
+_PUBLIC_NAME = compile_later(
     rb"(?:pub|public|cache|primary|foreign|partition|sort|row|object|s3|idempotency|host|site"
     rb"|page|next|continuation|csrf|sample|gpg)[_-]?(?:key|token)"
 )
 
-_PLACEHOLDER = re.compile(
+_PLACEHOLDER = compile_later(
     rb"example|your|change.?me|placeholder|redacted|dummy|xxxxx|\*\*\*|\.\.\.|\{\{|\$\{"
     rb"|^(?:[<{\[(]|%[(s]|[$%][a-z_(]+%?$|~?/[a-z.]+/|\W*$)"
     rb"|^(?:none|null|true|false|string|bytes|bool|required|optional|incomplete|value|hidden|test)\W?$"
@@ -129,7 +131,7 @@ _PLACEHOLDER = re.compile(
     re.IGNORECASE,
 )
 """A stand-in for a secret, such as `changeme`, `<password>` or `${TOKEN}`."""
-_NO_PASSWORD = re.compile(
+_NO_PASSWORD = compile_later(
     rb"[~^<>=v ]*+\d{1,4}\.[\dx*.]{1,12}(?:-[a-z]{2,5}[\d.]{0,4})?(?:[ ,|][\d .,|<>=~^x*]*)?"
     rb"|latest|(?:workspace|npm|file):[a-z\d@/.*^~_-]*"
     rb"|(?:~|\.\.?)/[a-z_./-]*|/[a-z]{1,5}"
@@ -138,13 +140,13 @@ _NO_PASSWORD = re.compile(
     rb"|open ?sesame|p[a@]ssw[o0]rd|pass|secret|test|abc|)(?:1|123|1234|12345|123456|12345678)?"
 )
 """A version, a path, a shell's variable or command, or a password that examples often use."""
-_SAMPLE = re.compile(rb"example|xxxxx", re.IGNORECASE)
-_EXPRESSION = re.compile(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A-Za-z_]+\.){2}")
+_SAMPLE = compile_later(rb"example|xxxxx", re.IGNORECASE)
+_EXPRESSION = compile_later(rb"[(\[]|[,):]$|^[A-Za-z_]+(?:[._][A-Za-z_]\w*)$|^(?:[A-Za-z_]+\.){2}")
 """Code instead of a literal, such as `getpass()` or `config.value`."""
-_CASE_OR_DIGIT_CHANGE = re.compile(rb"[a-z](?=[A-Z\d])|[A-Z](?=\d|[A-Z][a-z])|\d(?=[A-Za-z])")
-_UNBROKEN_RUN = re.compile(rb"[^_.:-]{11}")
-_DOTTED_NAME = re.compile(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
-_READABLE_WORD = re.compile(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
+_CASE_OR_DIGIT_CHANGE = compile_later(rb"[a-z](?=[A-Z\d])|[A-Z](?=\d|[A-Z][a-z])|\d(?=[A-Za-z])")
+_UNBROKEN_RUN = compile_later(rb"[^_.:-]{11}")
+_DOTTED_NAME = compile_later(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
+_READABLE_WORD = compile_later(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789_.-"
 _COLUMN_REPEATS = 5
 """An ambiguous name, such as `token`, with this many long values is a field of a data set."""

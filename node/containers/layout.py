@@ -1,8 +1,6 @@
 """Lays out a container's file system, as options for bubblewrap."""
 
-import glob
 import os
-import shutil
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
 from pathlib import Path, PurePosixPath
@@ -19,6 +17,7 @@ from econode.formats.commands.container_paths import (
 from econode.selling.calling import RunFailed
 from node.containers import gpus, granted_folders, host_programs, image_mounts
 from node.containers.cores import render_cpu_files
+from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
 from node.containers.script import USER, render_start_script
@@ -26,17 +25,6 @@ from node.containers.spec import START_SCRIPT, STEPS_FOLDER, Mount, Spec, get_co
 
 MOUNTS_MAX = 512
 USER_ID = 1_000
-_HOST_ETC_PATTERNS = """
-    alternatives ld.so.cache ld.so.conf ld.so.conf.d localtime timezone locale.alias os-release
-    debian_version redhat-release lsb-release mime.types magic protocols services fonts terminfo
-    papersize R java java-* maven/m2.conf maven/logging octave texmf ghostscript groff ImageMagick-*
-    matplotlibrc openmpi OpenCL python3 python3.* ssl/certs ssl/cert.pem ssl/openssl.cnf
-    ca-certificates/extracted pki/ca-trust pki/java pki/tls/cert.pem pki/tls/certs/ca-bundle.crt
-    pki/tls/certs/ca-certificates.crt pki/tls/certs/????????.[0-9]
-    pki/tls/openssl.cnf pki/tls/openssl.d crypto-policies flexiblasrc flexiblasrc.d
-"""
-"""Patterns for the entries of the host's /etc that a container sees."""
-_AUTHORITIES = "/etc/pki/ca-trust"
 _PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
 _HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
 _MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
@@ -136,24 +124,17 @@ class Layout:
             self._bind("--dev-bind", Mount(device, f"/dev/{device.name}"))
 
     def _add_etc(self) -> None:
-        """Build /etc. Single files are copied, which is faster than mounting them."""
+        host = read_host_etc()
         folder = self._spec.scratch / "etc"
         folder.mkdir()
         chown_to_container(folder)
         for name, text in _GENERATED_ETC_FILES.items():
             _write(folder / name, text.encode())
+        for name, content in host.files.items():
+            _write(folder / name, content)
         (folder / "mtab").symlink_to("/proc/self/mounts")
         self._bind("--bind", Mount(folder, "/etc"))
-        for path in _list_host_etc_entries():
-            target = str(path.resolve())
-            # Fedora has hundreds of links to authorities, and links are cheaper than mounts.
-            if path.is_symlink() and (is_system_path(target) or is_within(target, _AUTHORITIES)):
-                self.options += ["--symlink", target, str(path)]
-            elif path.is_file() and path.parent == Path("/etc"):
-                shutil.copy(path, folder)
-            else:
-                self.options += ["--ro-bind", str(path), str(path)]
-        self.options += ["--remount-ro", "/etc"]
+        self.options += [*host.options, "--remount-ro", "/etc"]
 
     def _add_folders(self, hidden: list[str], cleanup: ExitStack) -> None:
         """Mount the temporary folders and the buyer's, each before those inside it."""
@@ -195,16 +176,6 @@ class Layout:
 def _write(path: Path, content: bytes) -> None:
     path.write_bytes(content)
     path.chmod(0o644)
-
-
-def _list_host_etc_entries() -> list[Path]:
-    paths = [
-        Path(name)
-        for pattern in _HOST_ETC_PATTERNS.split()
-        for name in glob.glob(f"/etc/{pattern}")
-    ]
-    world_readable = 0o004
-    return [path for path in paths if os.path.exists(path) and path.stat().st_mode & world_readable]
 
 
 def _list_mounts(spec: Spec) -> list[Mount]:

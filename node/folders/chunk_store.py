@@ -59,12 +59,18 @@ class ChunkStore:
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
+        with self._connect() as db:
+            db.commit()  # a failure of this block must not undo an earlier `put`
+            with db:
+                yield db
+
+    @contextmanager
+    def _connect(self) -> Iterator[sqlite3.Connection]:
         try:
             with self._lock:
                 if self._db is None:
                     self._db = open_database(self._path, _FORMAT)
-                with self._db:
-                    yield self._db
+                yield self._db
         except NewerFormat as error:
             raise NewerStore(0, f"{error.detail}; {error.remedy} on the seller's machine") from None
         except sqlite3.Error as error:
@@ -74,6 +80,8 @@ class ChunkStore:
     def close(self) -> None:
         with self._lock:
             if self._db is not None:
+                with suppress(sqlite3.Error):  # the buyer would send these chunks again
+                    self._db.commit()
                 self._db.close()
                 self._db = None
 
@@ -82,13 +90,18 @@ class ChunkStore:
         return sum(file.stat().st_size for file in files) + self._packs.count_bytes()
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
-        """Store chunks under keys that the caller has computed."""
-        with self._transaction() as db:
+        """Store chunks under keys that the caller has computed. `sync` makes them durable."""
+        with self._connect() as db:
             keys = list(compress(chunks, self.flag_lacking(list(chunks))))
             if manifest.count_bytes(b"".join(keys)) >= _PACKED_BYTES_MIN:
                 self._pack(db, keys, [chunks[key] for key in keys])
+                # Random keys touch many pages, so a commit for each batch would write half as much
+                # as its chunks.
+                if self._packs.has_open_pack:
+                    return
             else:
                 db.executemany("INSERT INTO chunks VALUES (?, ?)", ((x, chunks[x]) for x in keys))
+            db.commit()
 
     def _pack(self, db: sqlite3.Connection, keys: list[bytes], chunks: list[bytes]) -> None:
         rows = ((key, *place) for key, place in zip(keys, self._packs.append(chunks), strict=True))
@@ -130,7 +143,7 @@ class ChunkStore:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
             query = f"SELECT {columns} FROM {table} WHERE key IN ({','.join('?' * len(batch))})"
-            with self._transaction() as db:
+            with self._connect() as db:
                 rows = db.execute(query, batch).fetchall()
             yield from rows
 

@@ -13,7 +13,7 @@ from itertools import accumulate
 from pathlib import Path
 from typing import NamedTuple
 
-from econode.machine.syncing import sync_path
+from econode.machine.syncing import begin_sync, sync_path
 
 PACK_BYTES = 32 << 20
 """Deleting one chunk rewrites the rest of its pack, so packs stay about this small."""
@@ -33,6 +33,11 @@ class PackFiles:
         self._open_pack = ""
         self._unsynced: set[str] = set()
         self._total_bytes: int | None = None
+
+    @property
+    def has_open_pack(self) -> bool:
+        """Whether the latest pack takes further chunks."""
+        return bool(self._open_pack)
 
     def measure(self) -> dict[str, int]:
         """The size of each pack."""
@@ -54,6 +59,7 @@ class PackFiles:
         with (self._folder / pack).open("ab") as file:
             *offsets, end = accumulate(map(len, chunks), initial=file.tell())
             file.writelines(chunks)
+            begin_sync(file.fileno(), offsets[0])
         self._open_pack = pack if end < PACK_BYTES else ""
         self._total_bytes = total + end - offsets[0]
         return [Place(pack, x, zlib.crc32(y)) for x, y in zip(offsets, chunks, strict=True)]

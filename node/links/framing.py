@@ -31,7 +31,7 @@ def cut_frames(data: bytes | bytearray, size_max: int = FRAME_BYTES_MAX) -> tupl
         if end - start < size:
             break
         offset = start + size
-        frames.append(bytes(data[start:offset]))
+        frames.append(bytes(memoryview(data)[start:offset]))
     return frames, offset
 
 

@@ -295,7 +295,7 @@ class BoundedYamux(Yamux):
                     self._received_bytes += length
                     self._last_data_stream_id = stream_id
                     self.activity.note_read()
-                    stream.accept(bytes(buffer[start:offset]))
+                    stream.accept(bytes(memoryview(buffer)[start:offset]))
                 if flags:
                     self._handle_flags(stream, flags)
             else:

@@ -23,6 +23,7 @@ from secrets import token_hex
 from typing import BinaryIO
 
 from crdt.facts.tasks import FileRef
+from econode.machine.syncing import begin_sync
 from identity.errors import EconodeError
 from protocols.files.messages import FileChunk
 from protocols.files.tree import (
@@ -358,9 +359,8 @@ class Draft:
             for piece in pieces:
                 file.write(piece)
                 self._hash(memoryview(piece))
-                if self.size - self._flushed >= _FLUSH_BYTES and hasattr(os, "posix_fadvise"):
-                    # This advice makes Linux start writing the pages. Dirty pages stay cached.
-                    os.posix_fadvise(file.fileno(), self._flushed, 0, os.POSIX_FADV_DONTNEED)
+                if self.size - self._flushed >= _FLUSH_BYTES:
+                    begin_sync(file.fileno(), self._flushed)
                     self._flushed = self.size
 
     def _hash(self, rest: memoryview) -> None:
@@ -511,3 +511,5 @@ def _write_at(path: Path, offset: int, data: bytes) -> None:
     with open(os.open(path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
         file.seek(offset)
         file.write(data)
+        if len(data) == CHUNK_BYTES:
+            begin_sync(file.fileno(), offset, len(data))

@@ -10,6 +10,7 @@ for.
 """
 
 import json
+from contextlib import nullcontext
 from functools import lru_cache, partial
 from typing import Protocol
 from urllib.parse import parse_qs
@@ -33,6 +34,7 @@ from econode.formats.direct_packs import (
     FrameParser,
 )
 from econode.formats.pack_format import InvalidPack
+from node.api.large_reads import allow_large_reads
 from node.features.pooling.functions.purchases import Purchase, Purchases
 from node.features.pooling.functions.sellers import Sellers
 from node.features.tasks.jobs.service import Jobs
@@ -91,7 +93,7 @@ class _Line:
         """Start and cancel packs, until the program hangs up or breaks the format."""
         frames = FrameParser()
         try:
-            while data := (await receive()).get("bytes"):
+            while data := await _receive_bytes(receive, frames.is_partial):
                 for kind, number, body in frames.feed(data):
                     if kind == CANCEL and number in self._packs:
                         self._cancel(number)
@@ -190,6 +192,11 @@ class _Line:
                     size = 0
         finally:
             self._send_lock.release()
+
+
+async def _receive_bytes(receive: Receive, expects_more: bool) -> bytes | None:
+    with allow_large_reads() if expects_more else nullcontext():
+        return (await receive()).get("bytes")
 
 
 @lru_cache(256)
