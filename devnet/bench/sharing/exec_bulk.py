@@ -35,15 +35,15 @@ def compare_bulk(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int
         recorder.add(f"{_MEGABYTES} MB {name}", "s", times)
 
 
-def _write_random(path: Path) -> None:
+def write_random(path: Path, megabytes: int = _MEGABYTES) -> None:
     with path.open("wb") as file:
-        file.writelines(os.urandom(10**6) for _ in range(_MEGABYTES))
+        file.writelines(os.urandom(10**6) for _ in range(megabytes))
 
 
 def _time_both_directions(way: Way, project: Path) -> tuple[float, float]:
     project.mkdir()
     way.run(project)
-    _write_random(project / "in.dat")
+    write_random(project / "in.dat")
     began_s = time.monotonic()
     way.run(project, ["test", "-s", "in.dat"])
     sent_s = time.monotonic()
@@ -56,7 +56,7 @@ def _time_both_directions(way: Way, project: Path) -> tuple[float, float]:
 
 def _time_floor(top: Path, hashes: bool) -> float:
     source, target = top / "floor-in.dat", top / "floor-out.dat"
-    _write_random(source)
+    write_random(source)
     elapsed_s = transfer_floor.time_copy(source, target, hashes)
     if not filecmp.cmp(source, target, shallow=False):
         raise Problem("bench", "the floor's copy differs from its source")

@@ -17,6 +17,7 @@ from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.report import Recorder, Report
 from devnet.bench.sharing.exec_bulk import compare_bulk
+from devnet.bench.sharing.exec_crowded import measure_crowded
 from devnet.bench.sharing.exec_image import compare_starts
 from devnet.bench.sharing.exec_loop import compare_edits, compare_streams
 from devnet.bench.sharing.exec_ways import Exec, open_ways
@@ -45,6 +46,9 @@ def measure(rounds: int, has_sizes: bool, directory: Path | None, is_loop_only: 
         compare_edits(recorder, top, ways, rounds, "LAN")
         if not is_loop_only:
             compare_bulk(recorder, top, ways, rounds)
+    if not is_loop_only:
+        measure_crowded(recorder, directory, LINE, "home line")
+        measure_crowded(recorder, directory, None, "LAN")
     if has_sizes:
         with tempfile.TemporaryDirectory(prefix="econode-exec-", dir=directory) as name:
             _measure_sizes(recorder, Path(name).resolve(), rounds)

@@ -4,7 +4,7 @@ import os
 import select
 import socket
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
@@ -91,17 +91,24 @@ def _time_edit(way: Way, project: Path, number: int) -> float:
 
 
 def _time_echoes(way: Way, project: Path, count: int) -> list[float]:
-    """The milliseconds until a program at the partner has returned each key."""
+    with open_echo(way, project) as time_echo:
+        return [time_echo() for _ in range(count)]
+
+
+@contextmanager
+def open_echo(way: Way, project: Path) -> Iterator[Callable[[], float]]:
+    """Yield a function that gives the milliseconds until a program at the partner returns a key."""
     argv = ["sh", "-c", f"stty raw -echo; echo '{_READY.decode()}'; exec cat"]
-    times_ms = []
+
+    def time_echo() -> float:
+        time.sleep(_KEY_PAUSE_SECONDS)
+        began_s = time.monotonic()
+        os.write(terminal, b"x")
+        _read_until(terminal, b"x")
+        return 1_000 * (time.monotonic() - began_s)
+
     with _start_on_terminal(way, project, argv, ["-t"]) as terminal:
-        for _ in range(count):
-            time.sleep(_KEY_PAUSE_SECONDS)
-            began_s = time.monotonic()
-            os.write(terminal, b"x")
-            _read_until(terminal, b"x")
-            times_ms.append(1_000 * (time.monotonic() - began_s))
-    return times_ms
+        yield time_echo
 
 
 def _time_download(way: Way, project: Path, port: int) -> float:

@@ -24,6 +24,8 @@ _SSH_PORT = 2222
 _CONNECT_SECONDS = 30.0
 
 Process = subprocess.Popen[bytes]
+Line = tuple[float, float]
+"""A line's Mbit/s, and its round trip in milliseconds."""
 
 
 class Exec:
@@ -103,19 +105,22 @@ Way = Exec | Ssh
 
 
 @contextmanager
-def open_ways(
-    directory: Path | None, line: tuple[float, float] | None
-) -> Iterator[tuple[Path, list[Way]]]:
-    """Run the block on Ann's machine. Yields a temporary folder, and both ways to Bob's.
-
-    `line` has the Mbit/s and the round trip in milliseconds; None is a LAN. Raises Problem.
-    """
+def open_pair(directory: Path | None, line: Line | None) -> Iterator[tuple[Path, Routers, Night]]:
+    """Start Ann's and Bob's nodes in a temporary folder. No `line` is a LAN. Raises Problem."""
     with ExitStack() as stack:
         name = stack.enter_context(tempfile.TemporaryDirectory(prefix="econode-", dir=directory))
         top = Path(name).resolve()
         lines = {BOB: line} if line else {}
         site = stack.enter_context(open_routers((ANN, BOB), (ANN, BOB), top, lines))
-        stack.enter_context(closing(Night(top, site))).gather([BOB])
+        night = stack.enter_context(closing(Night(top, site)))
+        night.gather([BOB])
+        yield top, site, night
+
+
+@contextmanager
+def open_ways(directory: Path | None, line: Line | None) -> Iterator[tuple[Path, list[Way]]]:
+    """Run the block on Ann's machine. Yields the pair's folder, and both ways to Bob's."""
+    with open_pair(directory, line) as (top, site, _), ExitStack() as stack:
         ssh = _connect_ssh(top, site, stack)
         with site.enter(ANN):
             yield top, [Exec(top), ssh]
