@@ -23,6 +23,7 @@ SENT_TOPIC = "sent keys"
 """Has for each seller the keys of the last upload. They are a guess: it may have deleted any."""
 _COMPRESSION_LEVELS = (1, 3, 6, 9)
 _BATCHES_PER_ADJUSTMENT = 12
+_LIST_LOST = "it has not kept the list of files"
 
 
 class ChunkHost(Protocol):
@@ -72,15 +73,16 @@ def upload(
         )
         lacking = seller.ask(Offer(recipe), Lacking)
     if not lacking.of_files:
-        raise seller.make_problem("it has not kept the list of files")
+        raise seller.make_problem(_LIST_LOST)
     if any(lacking.flags):
         source = open_source(entries)
         _send(seller, list(compress(list_keys(), lacking.flags)), source.read, display)
         if isinstance(source, LocalChunks) and source.has_trusted:
             # A write through a mapping may leave no trace in a file's times.
             source.scanned_ns = 0
-            flags = seller.ask(Offer(recipe), Lacking).flags
-            _send(seller, list(compress(list_keys(), flags)), source.read, display)
+            if not (lacking := seller.ask(Offer(recipe), Lacking)).of_files:
+                raise seller.make_problem(_LIST_LOST)
+            _send(seller, list(compress(list_keys(), lacking.flags)), source.read, display)
     return recipe
 
 

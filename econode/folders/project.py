@@ -198,6 +198,7 @@ class LocalChunks:
 
     The `generated` chunks are in no file. A large file that has not changed since before the scan
     at `scanned_ns` is not hashed again: `has_trusted` is then set, and the receiver must be asked.
+    Its beginning, which the scan has searched for secrets, is always verified.
     """
 
     def __init__(
@@ -210,8 +211,9 @@ class LocalChunks:
     ) -> None:
         self.scanned_ns = scanned_ns
         self.has_trusted = False
-        self._large: dict[bytes, tuple[int, int]] = {}
-        """The size and the time of modification of each large file."""
+        self._large: dict[bytes, Entry] = {}
+        self._confirmed: set[tuple[bytes, chunking.Stamp]] = set()
+        """The large files that were found as the scan has seen them."""
         self._prefix = prefix
         self._locations = locations
         self._generated = {manifest.make_key(chunk): chunk for chunk in generated}
@@ -225,10 +227,10 @@ class LocalChunks:
                 self.offsets[key] = entry.path, offset
                 offset += manifest.count_bytes(key)
             if offset >= chunking.LARGE_BYTES:
-                self._large[entry.path] = offset, entry.modified_ns
+                self._large[entry.path] = entry
 
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
-        """Read and verify the chunks with these keys. Raises FileChanged."""
+        """The chunks with these keys. Raises FileChanged."""
         return [self._generated.get(key) or self._read(key, *self.offsets[key]) for key in keys]
 
     def _read(self, key: bytes, path: bytes, offset: int) -> bytes:
@@ -236,7 +238,8 @@ class LocalChunks:
             descriptor = os.open(self._locations.get(path) or self._prefix + path, READ_FLAGS)
             try:
                 chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
-                is_trusted = path in self._large and self._is_as_scanned(path, descriptor)
+                may_trust = path in self._large and offset >= SECRET_SEARCH_BYTES
+                is_trusted = may_trust and self._is_as_scanned(path, descriptor)
             finally:
                 os.close(descriptor)
             self.has_trusted |= is_trusted
@@ -246,5 +249,16 @@ class LocalChunks:
 
     def _is_as_scanned(self, path: bytes, descriptor: int) -> bool:
         status = os.fstat(descriptor)
-        is_same = (status.st_size, status.st_mtime_ns) == self._large[path]
-        return is_same and _is_settled(path, status, self.scanned_ns)
+        if not _is_settled(path, status, self.scanned_ns):
+            return False
+        if (identity := (path, make_stamp(status))) not in self._confirmed:
+            entry = self._large[path]
+            size = manifest.count_bytes(entry.content)
+            if (status.st_size, status.st_mtime_ns) != (size, entry.modified_ns):
+                return False
+            # If its folder was exchanged, another file with the same size and times may be here.
+            key = entry.content[: manifest.KEY_BYTES]
+            if manifest.make_key(os.pread(descriptor, manifest.count_bytes(key), 0)) != key:
+                return False
+            self._confirmed.add(identity)
+        return True

@@ -1,6 +1,8 @@
 """The chunks that a seller keeps for one buyer. No other buyer can learn of them.
 
 SQLite has the chunks that came a few at a time, and the places of the others in `pack_files`.
+A place may reach the disk before its pack does, so packs count as unsynced until `sync`. Those
+that a crash has left so are verified before the store is used again.
 """
 
 import sqlite3
@@ -34,6 +36,7 @@ _FORMAT = Format(
             key BLOB PRIMARY KEY, pack TEXT NOT NULL, offset INTEGER NOT NULL,
             checksum INTEGER NOT NULL
         ) WITHOUT ROWID""",
+        "CREATE TABLE IF NOT EXISTS unsynced_packs (pack TEXT PRIMARY KEY)",
     ),
 )
 _KEYS_PER_QUERY = 500
@@ -59,52 +62,57 @@ class ChunkStore:
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
-        with self._connect() as db:
-            db.commit()  # a failure of this block must not undo an earlier `put`
-            with db:
-                yield db
-
-    @contextmanager
-    def _connect(self) -> Iterator[sqlite3.Connection]:
         try:
             with self._lock:
                 if self._db is None:
                     self._db = open_database(self._path, _FORMAT)
-                yield self._db
+                    self._recover(self._db)
+                with self._db:
+                    yield self._db
         except NewerFormat as error:
             raise NewerStore(0, f"{error.detail}; {error.remedy} on the seller's machine") from None
         except sqlite3.Error as error:
             self.close()
             raise OSError(0, f"its store of files has failed: {error}") from None
 
+    def _recover(self, db: sqlite3.Connection) -> None:
+        try:
+            for keys in _group_keys(db, "packed JOIN unsynced_packs USING (pack)").values():
+                self._read_or_drop(keys)
+            with db:
+                self._sync_packs(db)
+        except OSError:
+            self.close()
+            raise
+
+    def _sync_packs(self, db: sqlite3.Connection) -> None:
+        if packs := [pack for (pack,) in db.execute("SELECT pack FROM unsynced_packs")]:
+            self._packs.sync(packs)
+            db.execute("DELETE FROM unsynced_packs")
+
     def close(self) -> None:
         with self._lock:
             if self._db is not None:
-                with suppress(sqlite3.Error):  # the buyer would send these chunks again
-                    self._db.commit()
                 self._db.close()
                 self._db = None
 
     def count_bytes(self) -> int:
         files = self._path.parent.glob(f"{self._path.name}*")
-        return sum(file.stat().st_size for file in files) + self._packs.count_bytes()
+        return sum(file.stat().st_size for file in files) + self._packs.total_bytes
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
-        """Store chunks under keys that the caller has computed. `sync` makes them durable."""
-        with self._connect() as db:
+        """Store chunks under keys that the caller has computed."""
+        with self._transaction() as db:
             keys = list(compress(chunks, self.flag_lacking(list(chunks))))
             if manifest.count_bytes(b"".join(keys)) >= _PACKED_BYTES_MIN:
                 self._pack(db, keys, [chunks[key] for key in keys])
-                # Random keys touch many pages, so a commit for each batch would write half as much
-                # as its chunks.
-                if self._packs.has_open_pack:
-                    return
             else:
                 db.executemany("INSERT INTO chunks VALUES (?, ?)", ((x, chunks[x]) for x in keys))
-            db.commit()
 
     def _pack(self, db: sqlite3.Connection, keys: list[bytes], chunks: list[bytes]) -> None:
-        rows = ((key, *place) for key, place in zip(keys, self._packs.append(chunks), strict=True))
+        places = self._packs.append(chunks)
+        db.execute("INSERT OR IGNORE INTO unsynced_packs VALUES (?)", (places[0].pack,))
+        rows = ((key, *place) for key, place in zip(keys, places, strict=True))
         db.executemany("REPLACE INTO packed VALUES (?, ?, ?, ?)", rows)
         # An older file now has chunks that a release of its version would not find.
         db.execute(f"PRAGMA user_version = {_FORMAT.version}")
@@ -112,7 +120,8 @@ class ChunkStore:
     def sync(self) -> None:
         """Make all that was stored survive a loss of power."""
         with self._transaction() as db:
-            self._packs.sync()
+            self._sync_packs(db)
+            db.commit()
             db.execute("PRAGMA wal_checkpoint")
 
     def get(self, keys: Sequence[bytes]) -> list[bytes]:
@@ -132,6 +141,12 @@ class ChunkStore:
             chunks = self._packs.read([Place(*row[1:]) for row in rows], sizes)
         return {row[0]: chunk for row, chunk in zip(rows, chunks, strict=True) if chunk}
 
+    def _read_or_drop(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
+        """Like `_read_packed`, and forget the damaged chunks."""
+        chunks = self._read_packed(keys)
+        self._delete([key for key in keys if key not in chunks])
+        return chunks
+
     def flag_lacking(self, keys: Sequence[bytes]) -> bytes:
         """One byte for each key: 1 if its chunk is missing, else 0."""
         present = {key for (key,) in self._select("key", "packed", keys)}
@@ -143,7 +158,7 @@ class ChunkStore:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
             query = f"SELECT {columns} FROM {table} WHERE key IN ({','.join('?' * len(batch))})"
-            with self._connect() as db:
+            with self._transaction() as db:
                 rows = db.execute(query, batch).fetchall()
             yield from rows
 
@@ -156,19 +171,16 @@ class ChunkStore:
     def _compact_packs(self) -> None:
         """Leave no byte of a deleted chunk on the disk. Empty packs go first, which makes room."""
         with self._transaction() as db:
-            keys_by_pack = defaultdict[str, list[bytes]](list)
-            for key, pack in db.execute("SELECT key, pack FROM packed ORDER BY pack, offset"):
-                keys_by_pack[pack].append(key)
+            keys_by_pack = _group_keys(db, "packed")
         self._packs.begin_new_pack()
         sizes = self._packs.measure()
         self._packs.remove(sizes.keys() - keys_by_pack.keys())
         for pack, keys in keys_by_pack.items():
             if manifest.count_bytes(b"".join(keys)) != sizes.get(pack):
-                chunks = self._read_packed(keys)
-                self._delete([key for key in keys if key not in chunks])
-                if chunks:
+                if chunks := self._read_or_drop(keys):
                     with self._transaction() as db:
                         self._pack(db, list(chunks), list(chunks.values()))
+                        self._sync_packs(db)  # their old places hold until then
                     self.sync()
                 self._packs.remove([pack])
 
@@ -230,3 +242,11 @@ class ChunkStore:
             self._compact_packs()
         self.close()  # this shrinks the files
         return True
+
+
+def _group_keys(db: sqlite3.Connection, table: str) -> dict[str, list[bytes]]:
+    """The keys in each pack, in their order there."""
+    keys_by_pack = defaultdict[str, list[bytes]](list)
+    for key, pack in db.execute(f"SELECT key, pack FROM {table} ORDER BY pack, offset"):
+        keys_by_pack[pack].append(key)
+    return keys_by_pack

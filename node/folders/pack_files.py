@@ -26,18 +26,14 @@ class Place(NamedTuple):
 
 
 class PackFiles:
-    """Not thread-safe, except `count_bytes`. Methods raise OSError."""
+    """Not thread-safe, except `total_bytes`. Methods raise OSError."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder
         self._open_pack = ""
-        self._unsynced: set[str] = set()
-        self._total_bytes: int | None = None
-
-    @property
-    def has_open_pack(self) -> bool:
-        """Whether the latest pack takes further chunks."""
-        return bool(self._open_pack)
+        self.total_bytes = 0
+        with suppress(OSError):  # the first use reports it
+            self.total_bytes = sum(self.measure().values())
 
     def measure(self) -> dict[str, int]:
         """The size of each pack."""
@@ -45,23 +41,22 @@ class PackFiles:
             return {entry.name: entry.stat().st_size for entry in entries}
         return {}
 
-    def count_bytes(self) -> int:
-        if (total := self._total_bytes) is None:
-            total = self._total_bytes = sum(self.measure().values())
-        return total
-
     def append(self, chunks: Sequence[bytes]) -> list[Place]:
-        total = self.count_bytes()
-        self._total_bytes = None  # a failure may leave a part
+        """Add the chunks to one pack. A failure leaves none of them."""
         self._folder.mkdir(exist_ok=True)
         pack = self._open_pack or secrets.token_hex(8)
-        self._unsynced.add(pack)
-        with (self._folder / pack).open("ab") as file:
-            *offsets, end = accumulate(map(len, chunks), initial=file.tell())
-            file.writelines(chunks)
-            begin_sync(file.fileno(), offsets[0])
+        path = self._folder / pack
+        path.touch()
+        *offsets, end = accumulate(map(len, chunks), initial=path.stat().st_size)
+        try:
+            with path.open("ab") as file:
+                file.writelines(chunks)
+                begin_sync(file.fileno(), offsets[0])
+        except OSError:
+            os.truncate(path, offsets[0])
+            raise
         self._open_pack = pack if end < PACK_BYTES else ""
-        self._total_bytes = total + end - offsets[0]
+        self.total_bytes += end - offsets[0]
         return [Place(pack, x, zlib.crc32(y)) for x, y in zip(offsets, chunks, strict=True)]
 
     def read(self, places: Sequence[Place], sizes: Sequence[int]) -> list[bytes | None]:
@@ -83,14 +78,10 @@ class PackFiles:
                 os.close(descriptor)
         return chunks
 
-    def sync(self) -> None:
-        for pack in self._unsynced:
+    def sync(self, packs: Collection[str]) -> None:
+        for path in (*(self._folder / pack for pack in packs), self._folder, self._folder.parent):
             with suppress(FileNotFoundError):
-                sync_path(self._folder / pack)
-        if self._unsynced:
-            sync_path(self._folder)
-            sync_path(self._folder.parent)
-        self._unsynced.clear()
+                sync_path(path)
 
     def begin_new_pack(self) -> None:
         self._open_pack = ""
@@ -98,4 +89,4 @@ class PackFiles:
     def remove(self, packs: Collection[str]) -> None:
         for pack in packs:
             (self._folder / pack).unlink(missing_ok=True)
-        self._total_bytes = None
+        self.total_bytes = sum(self.measure().values())

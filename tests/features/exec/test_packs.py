@@ -1,10 +1,12 @@
 """Large files are stored in packs, are hashed once on each side, and still arrive intact."""
 
+import errno
 import os
 import random
 import sqlite3
 from contextlib import closing
 from math import inf
+from unittest.mock import Mock
 
 import pytest
 
@@ -15,6 +17,7 @@ from econode.folders.project import FileChanged
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from econode.formats.commands.messages import Chunks, Done
+from node.folders import pack_files
 from node.folders.chunk_store import ChunkStore
 from tests.features.exec.trips import Trip
 
@@ -60,6 +63,24 @@ def test_a_damaged_pack_is_refused_and_sent_again(store, tmp_path, damage):
     assert store.get(list(chunks)) == list(chunks.values())
 
 
+def test_chunks_whose_pack_a_crash_has_cut_short_count_as_lacking(store, tmp_path):
+    store.put(chunks := make_chunks(1)[1])
+    store.close()
+    os.truncate(*tmp_path.glob("store-packs/*"), SIZE - 1)
+    with closing(ChunkStore(tmp_path / "store")) as restarted:
+        assert restarted.flag_lacking(list(chunks)) == bytes(len(chunks) - 1) + b"\1"
+        restarted.put(chunks)
+        assert restarted.get(list(chunks)) == list(chunks.values())
+
+
+def test_a_write_that_fails_leaves_nothing_in_its_pack(store, tmp_path, monkeypatch):
+    store.put(make_chunks(1)[1])
+    monkeypatch.setattr(pack_files, "begin_sync", Mock(side_effect=OSError(errno.ENOSPC, "full")))
+    with pytest.raises(OSError, match="full"):
+        store.put(make_chunks(2)[1])
+    assert len(read_disk(tmp_path / "store-packs")) == SIZE
+
+
 def test_a_released_store_keeps_its_chunks_beside_new_packs(store, tmp_path):
     old, new = make_chunks(1)[1], make_chunks(2)[1]
     with closing(sqlite3.connect(tmp_path / "store")) as db, db:
@@ -93,9 +114,10 @@ class Host:
             yield Done()
 
 
+@pytest.mark.parametrize("offset", [0, SIZE + SIZE // 2])
 @pytest.mark.parametrize("leaves_trace", [True, False])
 def test_a_large_file_that_changes_after_its_scan_is_noticed(
-    store, tmp_path, monkeypatch, leaves_trace
+    store, tmp_path, monkeypatch, leaves_trace, offset
 ):
     monkeypatch.setattr(chunking, "LARGE_BYTES", SIZE)
     trip = Trip(tmp_path, f"head -c {2 * SIZE} /dev/urandom >data")
@@ -103,9 +125,26 @@ def test_a_large_file_that_changes_after_its_scan_is_noticed(
     shipment = trip.job.shipment
     before = (trip.home / "data").read_bytes()
     assert shipment.entries[b"data"].content == cut_bytes(before)[0]
-    (trip.home / "data").write_bytes(b"changed" + before[7:])
+    (trip.home / "data").write_bytes(before[:offset] + b"changed" + before[offset + 7 :])
     if not leaves_trace:
         monkeypatch.setattr(project.LocalChunks, "_is_as_scanned", lambda x, *_: bool(x.scanned_ns))
     with pytest.raises(FileChanged):
         transfer.upload(Host(store), shipment.entries.values(), shipment.open_unhashed_chunks, None)
-    assert (b"changed" in read_disk(tmp_path / "store-packs")) != leaves_trace
+    assert (b"changed" in read_disk(tmp_path / "store-packs")) == bool(offset and not leaves_trace)
+
+
+def test_no_chunk_is_read_from_a_file_that_has_taken_the_scanned_ones_place(tmp_path, monkeypatch):
+    monkeypatch.setattr(chunking, "LARGE_BYTES", SIZE)
+    recipe, chunks = cut_bytes(content := random.randbytes(2 * SIZE))
+    entry = Entry(b"data", Kind.FILE, recipe, 0o644, 7)
+    source = project.LocalChunks(bytes(tmp_path) + b"/", [entry], {}, scanned_ns=1 << 62)
+
+    def read_last(data):
+        (tmp_path / "new").write_bytes(data)
+        os.utime(tmp_path / "new", ns=(7, 7))
+        (tmp_path / "new").replace(tmp_path / "data")
+        return source.read([*chunks][-1:])
+
+    assert (read_last(content), source.has_trusted) == ([*chunks.values()][-1:], True)
+    with pytest.raises(FileChanged):
+        read_last(content[::-1])

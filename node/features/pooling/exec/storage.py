@@ -4,6 +4,7 @@ Each buyer has a space of its own. Results that were not fetched stay for two we
 cache.
 """
 
+import errno
 import os
 import secrets
 import shutil
@@ -310,7 +311,8 @@ class CommandStorage:
         except NewerStore as error:
             self._warning = f"{space.folder} cannot be tidied: {error.strerror}"
         except OSError as error:
-            self._warning = f"{space.folder} cannot be tidied: {error.strerror}; fix or delete it"
+            remedy = "free some space" if error.errno == errno.ENOSPC else "fix or delete it"
+            self._warning = f"{space.folder} cannot be tidied: {error.strerror}; {remedy}"
 
     def list_warnings(self) -> list[str]:
         return [self._warning] if self._warning else []
