@@ -34,7 +34,7 @@ def measure_crowded(
         for name in ("small", "large"):
             (top / name).mkdir()
         write_random(top / "large/in.dat", _SLOW_MEGABYTES if line else _FAST_MEGABYTES)
-        probes = {
+        probes: dict[str, Callable[[], float]] = {
             "a key's echo": stack.enter_context(open_echo(Exec(top), top / "small")),
             "a chat's first token": partial(time_first_token, client),
         }

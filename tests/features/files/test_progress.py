@@ -5,11 +5,11 @@ from types import SimpleNamespace as Fake
 
 from hypercorn.trio import tcp_server
 
-from node.api.large_reads import allow_large_reads
 from node.client.unanswered import make_note
 from node.commands import progress
 from node.features.tasks.tasks.commands import files, wait
 from node.features.tasks.tasks.commands.batch import Batch
+from node.machine.large_reads import allow_large_reads
 from tests.waiting import wait_until
 
 MB = 1_000_000

@@ -34,10 +34,10 @@ from econode.formats.direct_packs import (
     FrameParser,
 )
 from econode.formats.pack_format import InvalidPack
-from node.api.large_reads import allow_large_reads
 from node.features.pooling.functions.purchases import Purchase, Purchases
 from node.features.pooling.functions.sellers import Sellers
 from node.features.tasks.jobs.service import Jobs
+from node.machine.large_reads import allow_large_reads
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
 from node.service_set import ServiceSet

@@ -9,9 +9,9 @@ from crdt.facts.tasks import FileRef
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, Amount, CommitteeName, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
-from node.api.large_reads import allow_large_reads
 from node.features.tasks.files import routes, schemas
 from node.features.tasks.files.service import FileService
+from node.machine.large_reads import allow_large_reads
 from node.problem import Problem
 from node.routes.route import BYTES
 from protocols.genesis import MAIN_COMMITTEE
