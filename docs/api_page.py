@@ -1,6 +1,7 @@
 """docs/reference/api.md out of the OpenAPI document of the local API."""
 
 import re
+from collections import Counter
 from collections.abc import Iterator
 from typing import Any
 
@@ -11,17 +12,18 @@ Written by `docs/generate.py` from the API's OpenAPI document; do not edit. A ru
 that document at `/openapi.json`. [Use the HTTP API](local-api.md) explains how to use the API: the
 token, idempotency keys, pages, event streams, limits, proofs.
 
-Every failure is `application/problem+json` (a `ProblemDocument`); what a status means stands at the
-end. Bytes are `application/octet-stream`.
+Each operation names the token that it needs: none, one that may `read`, `trade` or `operate`, or the
+`owner`'s in `api.token`. Where it says `models`, a token that may `trade` also works. Bytes are
+`application/octet-stream`.
+
+Every failure is `application/problem+json` (a `ProblemDocument`). Any operation can fail with 400,
+413, 414, 421, 429, 500 or 503, and one that needs a token also with 401 or 403. An operation lists
+only its further [statuses](#statuses-of-problems).
 """
-_RIGHTS = {
-    "anyone": "Needs no token.",
-    "read": "Needs a token that may `read`.",
-    "models": "Needs a token for `models`, or one that may `trade`.",
-    "trade": "Needs a token that may `trade`.",
-    "operate": "Needs a token that may `operate`.",
-    "owner": "Needs the owner's token, the one in `api.token`.",
-}
+_COMMON_STATUSES = {"200", "400", "401", "403", "413", "414", "421", "429", "500", "503"}
+_SHARED_USES_MIN = 10
+"""A parameter that this many operations have in the same form is described only once."""
+_PARAMETERS_HEAD = "| parameter | in | type | default | meaning |\n|---|---|---|---|---|"
 JSON, PROBLEM = "application/json", "application/problem+json"
 
 
@@ -38,9 +40,11 @@ def render(document: dict[str, Any]) -> str:
         f"| [`{method} {path}`](#{_make_anchor(method, path)}) | {_get_summary(operation)} |"
         for method, path, operation in operations
     ]
-    parts.append("\n## Operations\n")
+    uses = Counter(row for *_, operation in operations for row in _render_parameters(operation))
+    shared = sorted(row for row, count in uses.items() if count >= _SHARED_USES_MIN)
+    parts += ["\n## Shared parameters\n", _PARAMETERS_HEAD, *shared, "\n## Operations\n"]
     for method, path, operation in operations:
-        parts += _render_operation(method, path, operation)
+        parts += _render_operation(method, path, operation, shared)
     parts += _render_statuses(operations)
     parts += _render_structs(document["components"]["schemas"])
     return "\n".join(parts) + "\n"
@@ -65,25 +69,36 @@ def _render_description(described: dict[str, Any]) -> str:
     return "\n\n".join(filter(None, blocks)) + "\n"
 
 
-def _render_operation(method: str, path: str, operation: dict[str, Any]) -> Iterator[str]:
+def _render_operation(
+    method: str, path: str, operation: dict[str, Any], shared: list[str]
+) -> Iterator[str]:
     yield f"### {method} {path}\n"
     yield _render_description(operation)
-    yield f"{_RIGHTS[operation['x-right']]}\n"
-    parameters = [each for each in operation.get("parameters", ()) if each["in"] != "header"]
-    if parameters:
-        yield "| parameter | in | type | default | meaning |\n|---|---|---|---|---|"
-        for each in parameters:
+    rows = _render_parameters(operation)
+    if own := [row for row in rows if row not in shared]:
+        yield from (_PARAMETERS_HEAD, *own, "")
+    right = operation["x-right"]
+    facts = ["Token: none." if right == "anyone" else f"Token: `{right}`."]
+    if names := [f"`{name}`" for row, name in rows.items() if row in shared]:
+        facts.append(f"[Parameters](#shared-parameters): {', '.join(names)}.")
+    if body := operation.get("requestBody"):
+        facts.append(f"Body: {_name_content(body['content'])}.")
+    facts.append(f"Response: {_name_content(operation['responses']['200']['content'])}.")
+    if statuses := sorted(set(operation["responses"]) - _COMMON_STATUSES):
+        facts.append(f"Problems: {', '.join(statuses)}.")
+    yield " ".join(facts) + "\n"
+
+
+def _render_parameters(operation: dict[str, Any]) -> dict[str, str]:
+    """The table rows of an operation's parameters, each with its parameter's name."""
+    rows = {}
+    for each in operation.get("parameters", ()):
+        if each["in"] != "header":
+            name, kind = each["name"], _name_kind(each["schema"])
             default = "required" if each.get("required") else _get_default(each["schema"])
             meaning = each.get("description", "").replace("|", "\\|")
-            kind = _name_kind(each["schema"])
-            yield f"| `{each['name']}` | {each['in']} | {kind} | {default} | {meaning} |"
-        yield ""
-    body = operation.get("requestBody")
-    if body is not None:
-        yield f"Body: {_name_content(body['content'])}\n"
-    statuses = sorted(status for status in operation["responses"] if status != "200")
-    yield f"Answer: {_name_content(operation['responses']['200']['content'])}\n"
-    yield f"Problems: {', '.join(statuses)}\n"
+            rows[f"| `{name}` | {each['in']} | {kind} | {default} | {meaning} |"] = name
+    return rows
 
 
 def _get_default(schema: dict[str, Any]) -> str:
@@ -137,7 +152,7 @@ def _render_statuses(operations: list[tuple[str, str, dict[str, Any]]]) -> Itera
 
 
 def _render_structs(schemas: dict[str, Any]) -> Iterator[str]:
-    yield "## Structs\n\nWhat is answered and taken, then the facts of a committee's log.\n"
+    yield "## Structs\n\nThe requests and responses, then the facts of a committee's log.\n"
     facts = {name for name in schemas if name.startswith("Fact")}
     for name in [*sorted(set(schemas) - facts), *sorted(facts)]:
         schema = schemas[name]

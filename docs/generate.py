@@ -29,10 +29,22 @@ HEAD = """\
 
 Written by `docs/generate.py` from the commands themselves; do not edit.
 
-Every verb takes `--json`: exactly one JSON document on standard output, logs on standard error.
+Every command takes `--help`. Many share these options, which their usage line names:
+
+| option | meaning |
+|---|---|
+{shared}
+
+With `--json`, standard output has exactly one JSON document, and logs go to standard error.
 Exit codes: 0 done, 1 failed, 2 wrong usage, 130 interrupted. A failure with `--json` is the
 document `{"error": {"type", "title", "status", "detail", "where", "remedy"}}`.
 """
+SHARED_OPTIONS = {
+    "--home DIR": "The node's home directory. [ECONODE_HOME, else ~/.econode]",
+    "--committee NAME": "The committee, by name or id.  [default: main]",
+    "--json": "Print one JSON document on standard output.",
+}
+"""An option with other help than this is listed with its command."""
 
 
 def find_plugins() -> Iterator[tuple[str, Any]]:
@@ -50,7 +62,12 @@ def render(name: str, command: Any, parent: Any, level: int) -> Iterator[str]:
     context = typer.Context(
         command, info_name=name, parent=parent, terminal_width=COLUMNS, max_content_width=COLUMNS
     )
+    shared = [x for x in command.params if x.get_help_record(context) in SHARED_OPTIONS.items()]
+    usage = "".join(f" [{option.opts[0]}]" for option in shared)
+    for option in (*shared, command.get_help_option(context)):
+        option.hidden = True
     lines = [line.rstrip() for line in command.get_help(context).splitlines()]
+    lines[0] = lines[0].replace(" [OPTIONS]", f"{usage} [OPTIONS]")
     yield f"{'#' * level} {context.command_path}\n\n```text\n" + "\n".join(lines) + "\n```\n"
     for child, item in getattr(command, "commands", {}).items():
         yield from render(child, item, context, min(level + 1, 4))
@@ -113,7 +130,8 @@ def generate_commands() -> str:
     root = typer.main.get_command(app)
     assert isinstance(root, typer.core.TyperGroup)
     context = typer.Context(root, info_name="econode")
-    parts = [HEAD]
+    rows = (f"| `{option}` | {meaning} |" for option, meaning in SHARED_OPTIONS.items())
+    parts = [HEAD.replace("{shared}", "\n".join(rows))]
     for name, command in [*root.commands.items(), *find_plugins()]:
         parts += render(name, command, context, 2)
     return "\n".join(parts)
