@@ -12,8 +12,8 @@ Written by `docs/generate.py` from the API's OpenAPI document; do not edit. A ru
 that document at `/openapi.json`. [Use the HTTP API](local-api.md) explains how to use the API: the
 token, idempotency keys, pages, event streams, limits, proofs.
 
-Each operation names the token that it needs: none, one that may `read`, `trade` or `operate`, or the
-`owner`'s in `api.token`. Where it says `models`, a token that may `trade` also works. Bytes are
+Each operation names the token that it needs: none, one that may `read`, `trade` or `operate`, or
+the `owner`'s in `api.token`. Where it says `models`, a token that may `trade` also works. Bytes are
 `application/octet-stream`.
 
 Every failure is `application/problem+json` (a `ProblemDocument`). Any operation can fail with 400,
