@@ -58,7 +58,9 @@ def explain_delivery_errors(job: str) -> Iterator[None]:
         where = os.fsdecode(error.filename or "")
         raise Problem("undelivered", detail, where=where, remedy=remedy) from None
     except Problem as problem:
-        problem.remedy = problem.remedy or remedy
+        is_sellers = problem.type == "seller-failed"  # the user has nothing to correct
+        retry = f"none of your files is lost; to ask once more, run: econode job fetch {job}"
+        problem.remedy = problem.remedy or (retry if is_sellers else remedy)
         raise
 
 

@@ -8,6 +8,7 @@ import os
 import stat
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import chain, starmap
 from pathlib import Path
@@ -113,10 +114,36 @@ class Checkout:
         try:
             self.prepare(wanted, read)
         except (OSError, Problem):
-            self._entries = {}
-            self._stamps = {}
-            folders.remove(self.folder)
+            self._discard()
             raise
+
+    def discard_if_changed(self) -> None:
+        """Begin anew if this machine's owner has touched the idle folder.
+
+        Such a change would count as the next command's result, and replace the buyer's file.
+        """
+        with suppress(OSError):  # a part of it is gone
+            if self._is_unchanged():
+                return
+        self._discard()
+
+    def _is_unchanged(self) -> bool:
+        children = len(os.listdir(self._prefix))
+        for path, entry in self._entries.items():
+            status = os.lstat(target := self._prefix + path)
+            if entry.kind is Kind.FOLDER and stat.S_ISDIR(status.st_mode):
+                children += len(os.listdir(target))
+            elif entry.kind is Kind.LINK:
+                if os.readlink(target) != entry.content:
+                    return False
+            elif make_stamp(status) != self._stamps.get(path):
+                return False
+        return children == len(self._entries)
+
+    def _discard(self) -> None:
+        self._entries = {}
+        self._stamps = {}
+        folders.remove(self.folder)
 
     def _make_folder(self, path: bytes) -> None:
         os.mkdir(path, 0o755)

@@ -59,6 +59,7 @@ class ChunkStore:
         self._eviction_suspensions = 0
         self.deletions = 0
         """Grows whenever chunks may have gone."""
+        self.has_found_damage = False
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -128,10 +129,20 @@ class ChunkStore:
         chunks = self._read_packed(keys)
         rows = self._select("key, data", "chunks", [key for key in keys if key not in chunks])
         chunks |= {key: data for key, data in rows if make_key(data) == key}
-        if damaged := [key for key in keys if key not in chunks]:
-            self._delete(damaged)
+        if missing := [key for key in keys if key not in chunks]:
+            if not all(self.flag_lacking(missing)):
+                self._drop_damaged()
             raise OSError(0, "it no longer has a part of the files; run the command again")
         return [chunks[key] for key in keys]
+
+    def _drop_damaged(self) -> None:
+        """Verify the whole store. Damage seldom hits one chunk, and one upload must repair all."""
+        with self._transaction() as db:
+            self.has_found_damage = True
+            for keys in _group_keys(db, "packed").values():
+                self._read_or_drop(keys)
+            rows = db.execute("SELECT key, data FROM chunks")
+            self._delete([key for key, data in rows if make_key(data) != key])
 
     def _read_packed(self, keys: Sequence[bytes]) -> dict[bytes, bytes]:
         """Those of the chunks that packs have, and that are intact."""

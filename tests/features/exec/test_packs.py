@@ -19,7 +19,7 @@ from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make
 from econode.formats.commands.messages import Chunks, Done
 from node.folders import pack_files
 from node.folders.chunk_store import ChunkStore
-from tests.features.exec.trips import Trip
+from tests.features.exec.trips import Trip, read_tree, shell
 
 SIZE = 1 << 20
 
@@ -61,6 +61,45 @@ def test_a_damaged_pack_is_refused_and_sent_again(store, tmp_path, damage):
     assert store.flag_lacking(list(chunks))[0]
     store.put(chunks)
     assert store.get(list(chunks)) == list(chunks.values())
+
+
+def test_the_first_damage_reveals_all_and_an_unknown_key_is_none(store, tmp_path, monkeypatch):
+    monkeypatch.setattr(pack_files, "PACK_BYTES", 1)
+    first, second, kept = (make_chunks(seed)[1] for seed in range(3))
+    store.put(first)
+    store.put(second)
+    for pack in tmp_path.glob("store-packs/*"):
+        pack.unlink()
+    store.put(kept)
+    for key, is_damage in ((make_key(b"unknown"), False), (next(iter(first)), True)):
+        with pytest.raises(OSError, match="no longer has"):
+            store.get([key])
+        assert store.has_found_damage == is_damage
+    assert all(store.flag_lacking([*first, *second]))
+    assert not any(store.flag_lacking(list(kept)))
+
+
+@pytest.mark.parametrize(
+    "touch",
+    [
+        "true",
+        "echo 22 >d/a.csv",
+        "rm d/a.csv",
+        "rm -r d",
+        "touch d/new",
+        "ln -sfn d l",
+        "rm -r $PWD",
+    ],
+)
+def test_a_change_of_an_idle_checkout_is_not_the_next_commands_result(tmp_path, touch):
+    trip = Trip(tmp_path, "mkdir d; echo 1 >d/a.csv; ln -s d/a.csv l")
+    trip.run("echo 3 >d/b.csv")
+    (checkout,) = trip.idle
+    shell(checkout.folder, touch)
+    checkout.discard_if_changed()
+    assert checkout.folder.exists() == (touch == "true")
+    trip.send()
+    assert read_tree(trip.there) == read_tree(trip.home)
 
 
 def test_chunks_whose_pack_a_crash_has_cut_short_count_as_lacking(store, tmp_path):

@@ -152,6 +152,7 @@ class Trip:
         folder = self.home.with_name(f"checkout{next(self.numbers)}")
         checkout = self.idle.pop() if self.idle else Checkout(folder, self.store, None)
         check_tree(shipment.entries)
+        checkout.discard_if_changed()
         checkout.prepare(shipment.entries)
         return checkout
 

@@ -315,7 +315,9 @@ class CommandStorage:
             self._warning = f"{space.folder} cannot be tidied: {error.strerror}; {remedy}"
 
     def list_warnings(self) -> list[str]:
-        return [self._warning] if self._warning else []
+        damaged = [x.folder for x in self.spaces.values() if x.store.has_found_damage]
+        warnings = [f"files in {x} were damaged or deleted; check the disk" for x in damaged]
+        return [self._warning, *warnings] if self._warning else warnings
 
     def open_space(self, buyer: bytes) -> Space:
         if buyer not in self.spaces:

@@ -51,6 +51,7 @@ class Workspace:
             if self._command.checkout is not None:  # a retry goes on with the files that it wrote
                 return mounts
             checkout = self._command.checkout = space.take_checkout(order.path)
+            await _to_thread(checkout.discard_if_changed)
             missing_bytes = await _to_thread(checkout.count_missing_bytes, entries)
             await self._storage.ensure_free_bytes(space, missing_bytes)
             await _to_thread(checkout.prepare, entries)
