@@ -39,7 +39,8 @@ markdown_extensions:
 nav:
   - Guides:
       - index.md
-      - Quick start: repository/README.md
+      - Overview: repository/README.md
+      - quickstart.md
       - install.md
       - exec.md
       - projects.md

@@ -1,4 +1,4 @@
-"""The commands of the guides to `exec` and to one's own machines run as written."""
+"""The commands of the quickstart and of the guides to `exec` and own machines run as written."""
 
 import json
 import os
@@ -28,6 +28,14 @@ def desk(tmp_path):
         yield Desk(tmp_path / "desk", stack)
 
 
+def use_empty_environment(desk):
+    """The tests' own environment would travel with each command."""
+    environment = desk.folder.with_name("environment")
+    venv.create(environment, symlinks=True)
+    variables = f"VIRTUAL_ENV={environment} PATH={environment}/bin:{os.defpath}"
+    desk.stand_ins["econode exec"] = f"{variables} {ECONODE} exec --yes"
+
+
 @pytest.mark.skipif(not shutil.which("ffmpeg"), reason="there is no ffmpeg")
 def test_a_script_a_detached_make_and_ffmpeg_run_as_the_guide_shows(desk, tmp_path):
     enter, train, detach, logs, fetch, convert = list_shown(ROOT / "docs" / "exec.md")
@@ -37,11 +45,7 @@ def test_a_script_a_detached_make_and_ffmpeg_run_as_the_guide_shows(desk, tmp_pa
     (study / "train.py").write_text("open('scores.csv', 'w').write('0.41')")
     (study / "Makefile").write_text("results:\n\tcp scores.csv results.csv\n")
     desk.type("ffmpeg -f lavfi -i testsrc2=duration=0.2 my-study/videos/cat.mp4")
-    # The tests' own environment would travel with each command.
-    environment = tmp_path / "environment"
-    venv.create(environment, symlinks=True)
-    variables = f"VIRTUAL_ENV={environment} PATH={environment}/bin:{os.defpath}"
-    desk.stand_ins["econode exec"] = f"{variables} {ECONODE} exec --yes"
+    use_empty_environment(desk)
     lab = desk.stack.enter_context(closing(Lab(tmp_path, ["buyer", "seller"])))
     lab.pair()
     desk.home = lab.folder / "buyer"
@@ -96,3 +100,37 @@ def test_own_machines_join_take_the_ledger_and_are_removed_as_the_guide_shows(de
     wait_until(is_member, "the server's seat")
     desk.type("econode peers --mine --json")
     assert lost not in [machine["peer_id"] for machine in json.loads(desk.out)["machines"]]
+
+
+def test_the_quickstart_leads_to_a_partner_and_to_four_members(desk):
+    _, up, join, train, invite, volunteer, sit, list_members = list_shown(
+        ROOT / "docs" / "quickstart.md"
+    )
+
+    def start(name, command):
+        desk.home = desk.folder / name
+        _, log = desk.start(f"{command} --share --listen {make_address()}")
+        wait_until(lambda: "next, in another terminal" in log.read_text(), f"{name}'s start", 120)
+        return log
+
+    def type_at(name, command):
+        desk.home = desk.folder / name
+        desk.type(command)
+        return desk.out
+
+    def fill_in(command, text):
+        return command.replace("econode1-...", re.search(r"econode1-\S+", text)[0])
+
+    log = start("ann", up)
+    wait_until(lambda: "econode1-" in log.read_text(), "the invitation")
+    start("bob", fill_in(join, log.read_text()))
+    project = shutil.copytree(ROOT / "devnet" / "example", desk.folder / "example")
+    use_empty_environment(desk)
+    assert "the loss fell from 4.09 to 0.30" in type_at("ann", f"cd {project} && {train}")
+
+    for name in ("cy", "dee"):
+        start(name, fill_in(volunteer, type_at("ann", invite)))
+    for name in ("bob", "cy", "dee"):
+        type_at(name, sit)
+    peers = [type_at(name, "econode id").partition("@")[0] for name in ("ann", "bob", "cy", "dee")]
+    wait_until(lambda: all(x in type_at("ann", list_members) for x in peers), "four members")
