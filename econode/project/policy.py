@@ -1,6 +1,7 @@
 """Decides whether a seller's change to one path arrives, or is held for the user to accept.
 
-This is the table of docs/projects.md. The caller has ruled out conflicts with this machine's files.
+This is the table of docs/reference/projects.md. The caller has ruled out conflicts with this
+machine's files.
 """
 
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""The commands of the quickstart and of the guides to `exec` and own machines run as written."""
+"""The commands of the guides that need a network made by `up` and `join` run as written."""
 
 import json
 import os
@@ -36,32 +36,72 @@ def use_empty_environment(desk):
     desk.stand_ins["econode exec"] = f"{variables} {ECONODE} exec --yes"
 
 
-@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="there is no ffmpeg")
-def test_a_script_a_detached_make_and_ffmpeg_run_as_the_guide_shows(desk, tmp_path):
-    enter, train, detach, logs, fetch, convert = list_shown(ROOT / "docs" / "exec.md")
-    study = desk.folder / "my-study"
-    (study / "videos").mkdir(parents=True)
-    (study / "small").mkdir()
-    (study / "train.py").write_text("open('scores.csv', 'w').write('0.41')")
-    (study / "Makefile").write_text("results:\n\tcp scores.csv results.csv\n")
-    desk.type("ffmpeg -f lavfi -i testsrc2=duration=0.2 my-study/videos/cat.mp4")
+@pytest.fixture
+def paired_desk(desk, tmp_path):
     use_empty_environment(desk)
     lab = desk.stack.enter_context(closing(Lab(tmp_path, ["buyer", "seller"])))
     lab.pair()
     desk.home = lab.folder / "buyer"
+    return desk
+
+
+def test_a_script_and_a_detached_make_run_as_the_guide_shows(paired_desk):
+    """The other lines need a container engine, or a second partner."""
+    desk = paired_desk
+    enter, train, _, _, detach, logs, fetch, _ = list_shown(ROOT / "docs" / "exec.md")
+    study = desk.folder / "my-study"
+    study.mkdir()
+    (study / "train.py").write_text("open('scores.csv', 'w').write('0.41')")
+    (study / "Makefile").write_text("results:\n\tcp scores.csv results.csv\n")
 
     desk.type(f"{enter} && {train}")
     assert (study / "scores.csv").read_text() == "0.41"
 
     desk.type(f"{enter} && {detach}")
-    desk.stand_ins["62ee"] = re.search(r"^[0-9a-f]{12}$", desk.out, re.MULTILINE)[0]
+    desk.stand_ins["62ee"] = find_job(desk.out)
     desk.type(f"{enter} && {logs}")
     assert "cp scores.csv results.csv" in desk.out
     desk.type(f"{enter} && {fetch}")
     assert (study / "results.csv").read_text() == "0.41"
 
-    desk.type(f"{enter} && {convert}")
+
+def find_job(text):
+    return re.search(r"^[0-9a-f]{12}$", text, re.MULTILINE)[0]
+
+
+@pytest.mark.skipif(not shutil.which("ffmpeg"), reason="there is no ffmpeg")
+def test_sweeps_and_a_chain_run_as_the_guide_shows(paired_desk):
+    desk = paired_desk
+    convert, fit, failed_logs, second_log, *chain = list_shown(ROOT / "docs" / "sweeps.md")
+    study = desk.folder / "study"
+    for name in ("videos", "small", "results"):
+        (study / name).mkdir(parents=True)
+    for name, text in {
+        "grid.csv": "name,rate\nsmall,0.01\nlarge,0.1\n",
+        "prepare.py": "open('results/ready.csv', 'w')",
+        "fit.py": "import sys\nopen(sys.argv[-1] if '--out' in sys.argv else "
+        "f'results/{sys.argv[1]}-again.csv', 'w').write(sys.argv[2])",
+        "report.py": "import os\nprint(len(os.listdir('results')), file=open('report.csv', 'w'))",
+    }.items():
+        (study / name).write_text(text)
+
+    def type_there(command):
+        desk.type(f"cd study && {command}")
+        return desk.out
+
+    type_there("ffmpeg -f lavfi -i testsrc2=duration=0.2 videos/cat.mp4")
+    type_there(convert)
     assert (study / "small" / "cat.webm").stat().st_size
+    type_there(fit)
+    assert (study / "results" / "large.csv").read_text() == "0.1"
+    type_there(" && ".join(chain))
+    assert (study / "report.csv").read_text() == "5\n"
+
+    failing = "econode exec --detach --each grid.csv --columns -- sh -c 'echo is $0; false' {name}"
+    desk.stand_ins["3f9a"] = find_job(type_there(failing))
+    type_there("econode job wait 3f9a || true")
+    assert "is small" in type_there(failed_logs)
+    assert re.findall(r"is (small|large)", type_there(second_log)) == ["large"]
 
 
 def test_own_machines_join_take_the_ledger_and_are_removed_as_the_guide_shows(desk):

@@ -59,7 +59,7 @@ SHARING = (
 """These restart no node and change no member, so they share one network. Only `make test-full`
 follows the others, on a network each."""
 WITH_OWN_TEST = (
-    *("README.md", "quickstart.md", "pool.md", "exec.md"),
+    *("README.md", "quickstart.md", "pool.md", "exec.md", "sweeps.md"),
     *("automation.md", "workspaces.md", "machines.md"),
 )
 """These need a network that `up` and `join` have made; see also test_guides.py."""
