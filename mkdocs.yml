@@ -71,6 +71,11 @@ nav:
           - reference/input.md
           - reference/dashboard.md
       - Work:
+          - reference/commands.md
+          - reference/projects.md
+          - reference/queue.md
+          - reference/automation.md
+          - reference/checks.md
           - reference/functions.md
           - reference/multiprocessing.md
           - reference/jobs.md
@@ -96,6 +101,10 @@ nav:
           - reference/memory.md
           - reference/memory-search.md
       - Operation:
+          - reference/sharing.md
+          - reference/members.md
+          - reference/operations.md
+          - reference/errors.md
           - reference/home.md
           - reference/networking.md
           - reference/recovery.md

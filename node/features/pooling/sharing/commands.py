@@ -45,7 +45,7 @@ _ActionArgument = Annotated[
     Action | None,
     typer.Argument(
         metavar="[on|off|pause|resume]",
-        help="on and off: whether others may run Python functions here. pause and resume: all"
+        help="on and off: whether others may run commands and functions here. pause and resume: all"
         " that this node sells, models too.",
         show_default=False,
         case_sensitive=False,
