@@ -3,6 +3,7 @@
 import json
 import subprocess
 import sys
+import tomllib
 from contextlib import contextmanager
 
 import pytest
@@ -81,7 +82,7 @@ def make_buyer(folder, interpreter):
     command, environment = package_index.make_command(
         "install", interpreter.python, MACHINE, python
     )
-    needed = ["uv", "cloudpickle", "threadpoolctl", "packaging", "httpx"]
+    needed = tomllib.loads((ROOT / "client/pyproject.toml").read_text())["project"]["dependencies"]
     subprocess.run([*command, *needed], env=environment, cwd=folder, check=True)
     return python
 
