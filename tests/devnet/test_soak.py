@@ -107,10 +107,11 @@ def test_a_minute_of_everything_until_interrupted(tmp_path, monkeypatch):
         if "nodes in two committees" in text:
             threading.Timer(60, os.kill, (os.getpid(), signal.SIGINT)).start()
 
+    earlier_threads = set(threading.enumerate())  # other tests of this process have left them
     with raise_on_signals():
         outcome = Conductor(tmp_path, 1, interrupt_after_the_start).run(3_600)
     assert outcome.findings == ()
     assert outcome.seconds < 1_800
     assert outcome.chores["pay"]["done"] > 0
     assert outcome.chores["compute_statistics"]["done"] > 0
-    assert threading.active_count() < 30
+    assert len(set(threading.enumerate()) - earlier_threads) < 30
