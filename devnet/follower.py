@@ -79,10 +79,7 @@ class Follower(threading.Thread):
             self._stopping.wait(RETRY_S)
 
     def _follow(self, node: NodeClient) -> None:
-        self._frames_before = self.frames_sent
-        self._frames = 0
-        self._look(node)
-        self.processes_seen += 1
+        self._look(node, is_new_process=True)
         next_status_s = time.monotonic() + STATUS_EVERY_S
         while not self._stopping.is_set():
             if time.monotonic() >= next_status_s:
@@ -96,9 +93,14 @@ class Follower(threading.Thread):
             if len(page.entries) < ENTRIES_PER_READ:
                 self._stopping.wait(FACTS_EVERY_S)
 
-    def _look(self, node: NodeClient) -> None:
+    def _look(self, node: NodeClient, is_new_process: bool = False) -> None:
         status = node.status()
         peers = node.peers()
+        # The client's own retries can hide a quick restart, so that only the uptime shows it.
+        earlier = self.sight.status
+        if is_new_process or (earlier is not None and status.uptime_s < earlier.uptime_s):
+            self._frames_before = self.frames_sent
+            self.processes_seen += 1
         self.roots[status.position] = bytes.fromhex(status.state_root)
         self._frames = sum(peer.frames_out for peer in peers.peers)
         seen = replace(
