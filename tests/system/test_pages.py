@@ -60,9 +60,10 @@ SHARING = (
 follows the others, on a network each."""
 WITH_OWN_TEST = (
     *("README.md", "quickstart.md", "pool.md", "exec.md", "sweeps.md"),
-    *("automation.md", "workspaces.md", "machines.md"),
+    *("automation.md", "workspaces.md", "machines.md", "containers.md"),
 )
-"""These need a network that `up` and `join` have made; see also test_guides.py."""
+"""These need a network that `up` and `join` have made; see also test_guides.py, and
+`make image-test`."""
 DEVNET = ROOT / "docs" / "extras" / "devnet.md"
 MOOD = Capability(
     name="mood", kind="python", target="mood:find", verification="votes", answers="glad,sad,angry"
