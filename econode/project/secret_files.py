@@ -6,6 +6,7 @@ Each search begins with a literal, which `re` finds quickly, and examines one wo
 number of bytes. The time is therefore linear. See docs/adr/0097-recognising-secrets.md.
 """
 
+import base64
 import codecs
 import csv
 import re
@@ -76,8 +77,11 @@ _KEY_MARKS = (
 _KEY_BODY = compile_later(rb"(?=[A-Za-z+/]{0,31}\d)[A-Za-z0-9+/]{32}")
 _KEY_HEADER_BYTES = 400
 """A key's body begins this soon after its mark. Programs that read keys have only the mark."""
-_ENCODED_KEY_MARKS = (b"UFJJVkFURSBLRVktLS0t", b"UklWQVRFIEtFWS0tLS0t", b"SVZBVEUgS0VZLS0t")
-"""The first mark in base64, at each of the three alignments."""
+_ENCODED_KEY_MARKS = tuple(
+    base64.b64encode(_KEY_MARKS[0][start:end]) for start, end in ((0, 15), (1, 16), (2, 14))
+)
+"""The first mark in base64, at each of the three alignments. Written out, they would make this
+module count as a key, and stop each command whose environment has the client."""
 
 # The patterns from here to `_PUBLIC_NAME` apply to text in lower case.
 _PASSWORD_CONTEXTS = (

@@ -113,6 +113,11 @@ def meet_bob(desk, _):
     desk.home = desk.folder / "ann"
 
 
+@before("econode peers --avoid bob")
+def name_bob(desk, town):
+    desk.type(f"econode name set bob {town.nodes[1].peer_id}")
+
+
 @before("econode init --genesis")
 def send_the_genesis(desk, _):
     shutil.copy(desk.home / "genesis.json", desk.folder)

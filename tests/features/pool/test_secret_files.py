@@ -4,11 +4,13 @@ import base64
 import json
 import random
 import string
+from pathlib import Path
 
 import pytest
 
 from econode.pool.capture.offer_rules import OfferRules
 from econode.project.environment_secrets import Secrets, contains_credentials, search_secrets
+from econode.project.secret_files import holds_key
 
 HEX = "0123456789abcdef"
 
@@ -163,3 +165,11 @@ def test_a_key_that_begins_with_a_slash_is_no_path():
     secrets = Secrets({"STORE_KEY": "/made0up1key2for3this4test", "KEY_FILE": "/usr/made-up.pem"})
     assert secrets.find(b"/usr/made-up.pem") == ""
     assert secrets.find(b"/made0up1key2for3this4test") == "STORE_KEY"
+
+
+def test_econode_itself_holds_no_key_since_it_goes_along_with_an_environment():
+    root = Path(__file__).parents[3]
+    packages = "econode", "identity", "crdt", "protocols", "node", "devnet"
+    files = [x for name in packages for x in (root / name).rglob("*.*") if x.suffix != ".pyc"]
+    assert len(files) > 1_000
+    assert [x for x in files if holds_key(x.read_bytes())] == []
