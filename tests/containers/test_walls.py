@@ -195,9 +195,13 @@ async def test_a_command_cannot_outgrow_its_limits(tmp_path, name):
 
 
 async def test_the_kernel_bounds_processes_between_polls(tmp_path):
-    source = "for i in $(seq 60); do sleep infinity & done; echo all"
+    source = "sleep infinity & " * 60 + "echo all"
     async with start(tmp_path, shell(source), limits=Limits(processes_max=8)) as (_, output):
-        assert b"all" not in await output.receive_some()
+        text = b""
+        while b"\n" not in text:
+            text += await anext(output)
+        assert b"fork" in text
+        assert b"all" not in text
 
 
 @pytest.mark.parametrize(("path", "limit"), [("a", DISK), ("/dev/shm/a", MEMORY)])
