@@ -1,5 +1,6 @@
 """Sweeps and queued jobs of release 0.5.0 outlast the upgrade of their buyer and their seller."""
 
+import os
 import re
 from contextlib import closing
 
@@ -74,6 +75,28 @@ def test_unfinished_work_outlasts_each_sides_upgrade(pair):
         assert [pair.read(buyer, f"{buyer}{number}.txt") for number in range(4)] == ["ok\n"] * 4
         assert gates.count_starts(f"{buyer}0").total() <= 1
         assert gates.count_starts(f"{buyer}3").total() <= 1
+
+
+def test_stored_chunks_caches_and_held_results_are_used_after_the_upgrade(pair):
+    project = pair.projects["ann"]
+    (project / "large.dat").write_bytes(os.urandom(4 << 20))
+    script = "echo cached >~/.cache/note; echo weights >model.pt"
+    job = find_job(pair.run("ann", "exec", "-y", "--", "sh", "-c", script))
+    assert not (project / "model.pt").exists()
+
+    for name in ("bob", "ann"):
+        pair.restart_as_new(name)
+        script = "cat ~/.cache/note model.pt; wc -c <large.dat"
+        printed = pair.run("ann", "exec", "-y", "--", "sh", "-c", script)
+        assert printed.startswith(f"cached\nweights\n{4 << 20}\n")
+    assert list((pair.folder / "bob").glob("commands/*/*-packs/*")) == []  # nothing was sent again
+
+    (copy,) = (pair.folder / "bob").glob("commands/*/checkouts/*/a.txt")
+    copy.write_text("changed by the seller's owner")
+    assert pair.run("ann", "exec", "-y", "--", "cat", "a.txt").startswith("aeconode: ")
+
+    pair.run("ann", "job", "fetch", job, "--accept", "model.pt")
+    assert pair.read("ann", "model.pt") == "weights\n"
 
 
 def test_the_releases_trade_sweeps_both_ways(pair):
