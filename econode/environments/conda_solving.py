@@ -1,6 +1,5 @@
 """Chooses conda's packages for a seller's platform, by py-rattler's solver."""
 
-import asyncio
 import os
 import re
 from collections.abc import Iterator, Sequence
@@ -109,6 +108,8 @@ def solve(
     if find_spec("rattler") is None:
         detail = "conda's packages cannot be chosen without py-rattler"
         raise Error("not-installed", detail, remedy="install it, or Econode's extra `native`")
+    import asyncio  # here, since every `exec` loads this module and few need to solve
+
     import rattler
 
     named = [spec.partition("::")[0] for spec in specs if "::" in spec]

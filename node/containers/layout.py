@@ -104,7 +104,8 @@ class Layout:
         own_files = [Mount(spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
         for file in own_files:
             _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, "").encode())
-        points = {x.target: x.source.is_dir() for x in (*own_files, *spec.caches, *spec.mounts)}
+        mounts = (*own_files, *spec.caches, *_list_mounts(spec))
+        points = {mount.target: mount.source.is_dir() for mount in mounts}
         points |= dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
         self.options += image_mounts.list_options(image, self.stage(image), points)
         drivers = host_programs.list_driver_files() if spec.gpus else []

@@ -77,7 +77,11 @@ def test_a_page_appears_although_changes_come_faster_than_its_responses(open_pag
     page, held = open_page(), []
     show(page, "Network")
     page.route("**/v1/overview", lambda route: held.append(route))
-    page.get_by_role("link", name="Overview").click()
+    # After a click, a change could start a draw before the browser announces the new address.
+    # The first request would then belong to a draw that is rightly dropped.
+    page.evaluate(
+        "() => { history.pushState(0, '', '#/'); dispatchEvent(new Event('hashchange')) }"
+    )
     wait_until(
         lambda: page.evaluate("() => dispatchEvent(new Event('redraw'))") and held, "a request"
     )

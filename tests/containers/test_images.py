@@ -2,6 +2,7 @@
 
 import os
 import shutil
+from pathlib import Path
 
 import pytest
 
@@ -47,6 +48,12 @@ async def test_the_images_files_stay_beside_the_project(tmp_path, tree):
     found = await run(tmp_path, shell(script), image=tree)
     assert found.startswith("xxx")
     assert "share" not in found
+
+
+async def test_a_python_of_the_hosts_system_hides_nothing_of_the_image(tmp_path, tree):
+    (tree / "usr/kept").write_text("x")
+    mounts = [Mount(Path("/usr"), "/usr")]
+    assert await run(tmp_path, ["cat", "/usr/kept"], image=tree, mounts=mounts) == "x"
 
 
 async def test_no_code_of_the_image_runs_before_the_limits_are_set(tmp_path, tree):

@@ -163,9 +163,11 @@ def test_an_edit_needs_few_requests_and_few_modules(user):
     assert copy(large) == "bids probe probe offer chunks order get fetched"
     assert copy("edited") == "probe probe bids offer order fetched"
     user.variables["PYTHONPROFILEIMPORTTIME"] = "1"
-    modules = set(re.findall(r"(?m)\| +(\S+)$", user.sh("true")[1]))
+    # What is loaded until `site` has run depends on the system's Python, and not on us.
+    modules = set(re.findall(r"(?m)\| +(\S+)$", user.sh("true")[1].split("| site\n", 1)[1]))
     assert not modules & {"pydantic", "httpx", "crdt", "node.commands.tree", "importlib.metadata"}
-    assert 100 < len(modules) < 480
+    assert "asyncio" not in modules
+    assert 100 < len(modules) < 410
     user.type("exec", "--forget", "-y")
     assert copy("again").startswith("bids")
 
