@@ -78,16 +78,19 @@ def remove_unknown_keys(node):
         path.write_text("".join(lines))
 
 
-def test_release_0_4_works_on_new_homes_and_they_upgrade_again(owners, tmp_path):
-    ann, _ = owners
+@pytest.mark.parametrize("commit", ["58f1d4d9", "b35c80f9"], ids=["0.4.0", "0.5.0"])
+def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tmp_path, commit):
+    ann, bob = owners
     (project := tmp_path / "project").mkdir()
+    (project / "large.dat").write_bytes(large := os.urandom(20 << 20))
     pair(owners, ROOT)
     run_command(ann, project)
     job = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "cp", "{}", "{}.csv")
     type_in(project, ann, "job", "wait", job.decode().strip())
     type_in(project, ann, "job", "fetch", "--all")
     stop(owners)
-    earlier = unpack_release("58f1d4d9", tmp_path)
+    assert list(bob.home.path.glob("commands/*/*-packs/*"))  # which no earlier release reads
+    earlier = unpack_release(commit, tmp_path)
     for node in owners:
         node.root = earlier
         remove_unknown_keys(node)
@@ -95,6 +98,7 @@ def test_release_0_4_works_on_new_homes_and_they_upgrade_again(owners, tmp_path)
     for release in (earlier, ROOT):
         start(owners, release)
         run_command(ann, project)
+        assert type_in(project, ann, "exec", "--yes", "--", "cat", "large.dat") == large
         assert job.strip() in type_in(project, ann, "job", "list", "--json")
         assert json.loads(type_in(project, ann, "stake", "show", "--json"))["burned"] == 0
         stop(owners)
