@@ -3,6 +3,7 @@
 import json
 import os
 import re
+import shutil
 import subprocess
 import sys
 
@@ -88,18 +89,29 @@ def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tm
     job = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "cp", "{}", "{}.csv")
     type_in(project, ann, "job", "wait", job.decode().strip())
     type_in(project, ann, "job", "fetch", "--all")
+    for place in ([], ["--on", bob.peer_id]):  # the first runs at home
+        type_in(project, ann, "exec", *place, "--each", "*.txt", "--", "cat", "{}")
     stop(owners)
     assert list(bob.home.path.glob("commands/*/*-packs/*"))  # which no earlier release reads
     earlier = unpack_release(commit, tmp_path)
     for node in owners:
         node.root = earlier
         remove_unknown_keys(node)
+    if commit == "b35c80f9":
+        for pattern in ("commands/depot.sqlite3*", "commands/*/chunks.sqlite3*"):
+            for path in (path for node in owners for path in node.home.path.glob(pattern)):
+                shutil.rmtree(path) if path.is_dir() else path.unlink()
 
     for release in (earlier, ROOT):
         start(owners, release)
         run_command(ann, project)
         assert type_in(project, ann, "exec", "--yes", "--", "cat", "large.dat") == large
-        assert job.strip() in type_in(project, ann, "job", "list", "--json")
+        jobs = json.loads(type_in(project, ann, "job", "list", "--json"))["jobs"]
+        assert any(each["id"].startswith(job.decode().strip()) for each in jobs)
+        assert {each["state"] for each in jobs} == {"done"}
+        if commit != "58f1d4d9":  # which detaches no sweep
+            later = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "true")
+            type_in(project, ann, "job", "wait", later.decode().strip())
         assert json.loads(type_in(project, ann, "stake", "show", "--json"))["burned"] == 0
         stop(owners)
         assert all(node.verify()["valid"] for node in owners)

@@ -39,7 +39,7 @@ from econode.formats.commands.queue_messages import (
 )
 from econode.formats.commands.states import RunState
 from econode.schemas.sweeps import SweepInput
-from node.features.pooling.runs.store import RunStore
+from node.features.pooling.runs.store import Key, RunStore
 from protocols.runs.placing import FULL_TRUST, REST_SECONDS, UNREACHABLE, Placement, View
 from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord
 
@@ -51,6 +51,12 @@ _TICK_SECONDS_MAX = 15.0
 """A longer time between two steps means that this machine has slept."""
 _RECONNECT_STEPS = 10
 _POLLS_AT_ONCE = 32
+
+
+def make_key(sweep: SweepRecord) -> Key:
+    """Attended sweeps have a kind of their own, since release 0.5.0 takes each "sweep" for a
+    detached one, and an owner may go back to it."""
+    return "attended" if sweep.is_attended else "sweep", b"", sweep.job
 
 
 class Shepherd:
@@ -86,7 +92,7 @@ class Shepherd:
         """Make the record durable. Raises OSError."""
         encoded = msgspec.msgpack.encode(self.sweep)
         if encoded != self._saved:
-            self._store.put(("sweep", b"", self.sweep.job), self.sweep)
+            self._store.put(make_key(self.sweep), self.sweep)
             await self._store.flush()
             self._saved = encoded
 

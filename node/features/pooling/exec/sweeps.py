@@ -29,7 +29,7 @@ from node.features.calls.calls.buyer import Buyer
 from node.features.calls.calls.market import replace_unprintable
 from node.features.pooling.exec import turns
 from node.features.pooling.exec.channel import Channel
-from node.features.pooling.exec.shepherd import Shepherd
+from node.features.pooling.exec.shepherd import Shepherd, make_key
 from node.features.pooling.runs.store import RunStore
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import Job
@@ -66,9 +66,10 @@ class Sweeps:
         self._nursery: trio.Nursery | None = None
 
     async def load(self) -> None:
-        for _, job, sweep in await self._store.read_all("sweep", SweepRecord):
-            self._update_job(self._register(sweep))
-            self._pages[job] = {}
+        for kind in ("sweep", "attended"):
+            for _, job, sweep in await self._store.read_all(kind, SweepRecord):
+                self._update_job(self._register(sweep))
+                self._pages[job] = {}
         for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
             self._pages.setdefault(job, {})[int(number)] = page
 
@@ -152,7 +153,7 @@ class Sweeps:
                 buyer.runs.cancel(array.sale)
         if not array.has_ended and (run is None or run.is_cancelled):
             array.has_ended = True
-            self._store.put(("sweep", b"", shepherd.sweep.job), shepherd.sweep)
+            self._store.put(make_key(shepherd.sweep), shepherd.sweep)
 
     async def _ask(
         self, job: bytes, seller: bytes, request: messages.Request
@@ -197,7 +198,7 @@ class Sweeps:
         if report != record.report:
             record.report = report
             self._jobs.save(job)
-            self._store.put(("sweep", b"", sweep.job), sweep)
+            self._store.put(make_key(sweep), sweep)
 
     def note_outcome(self, job: bytes, sale: bytes, outcome: Outcome) -> None:
         """Record the end of a job's call, if that is an array."""
@@ -209,7 +210,7 @@ class Sweeps:
                 array.has_ended = True
                 array.tally = outcome.tally or array.tally
                 sweep.reason = outcome.failure or sweep.reason
-        self._store.put(("sweep", b"", job), sweep)
+        self._store.put(make_key(sweep), sweep)
         self._update_job(shepherd)
 
     # --- for the local API ------------------------------------------------------------------------
@@ -271,8 +272,7 @@ class Sweeps:
     def _forget_old(self) -> None:
         for id_ in list(self._shepherds):
             if self._jobs.find(id_) is None:
-                del self._shepherds[id_]
-                self._store.put(("sweep", b"", id_), None)
+                self._store.put(make_key(self._shepherds.pop(id_).sweep), None)
                 self._store.put(("inputs", b"", id_), None)
                 for number in self._pages.pop(id_, {}):
                     self._store.put(("endings", id_, b"%d" % number), None)
@@ -332,7 +332,7 @@ class Sweeps:
         shepherd = self._get(prefix)
         sweep = shepherd.sweep
         sweep.delivered = min(done, sweep.count)
-        self._store.put(("sweep", b"", sweep.job), sweep)
+        self._store.put(make_key(sweep), sweep)
         job = self._jobs.get_own(prefix)
         job.record.is_fetched = True
         self._jobs.save(job)

@@ -19,7 +19,7 @@ from node.place import NodeContext
 FOLDER = "commands"
 _SellersKind = Literal["sale", "order", "run", "member", "use", "surcharge"]
 _BuyersKind = Literal[
-    "cover", "sweep", "inputs", "endings", "collected", "chain", "facts", "standby"
+    "cover", "sweep", "attended", "inputs", "endings", "collected", "chain", "facts", "standby"
 ]
 Kind = _SellersKind | _BuyersKind
 Key = tuple[Kind, bytes, bytes]
