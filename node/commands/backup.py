@@ -62,7 +62,7 @@ VotesAreCurrentOption = Annotated[
 @app.command("backup")
 def backup(
     target: Annotated[
-        Path, typer.Argument(metavar="FILE|DIR", help="A new file, or a folder for it.")
+        str, typer.Argument(metavar="FILE|DIR", help="A new file, or a folder for it.")
     ],
     with_key: Annotated[
         bool,
@@ -83,15 +83,19 @@ def backup(
 
     \b
     Example:
-      econode ledger backup /backups
+      econode ledger backup /backups/
       econode ledger backup home.backup --with-key
     """
     from node.maintenance.backup import list_left_out, write_backup
 
     node_home = open_home(home)
+    if (
+        str(target).endswith("/") and not Path(target).is_dir()
+    ):  # it would become a file of that name
+        raise typer.BadParameter(f"there is no folder {target}; make it first", param_hint="DIR")
     with show_progress(json) as progress:
         path, manifest = write_backup(
-            node_home, target, with_key=with_key, with_blobs=blobs, progress=progress
+            node_home, Path(target), with_key=with_key, with_blobs=blobs, progress=progress
         )
     document = _describe(manifest) | {"file": str(path), "bytes": path.stat().st_size}
     document["left_out"] = left_out = list_left_out(node_home, manifest)
@@ -249,6 +253,7 @@ def _show_restored(
         hint(
             "unfinished graphs are not resumed: they may have been paid for since the backup", json
         )
+        hint("unfetched sweeps, and jobs begun since the backup, must be run again", json)
         hint("repeat any block, pause or `share off` that came after the backup", json)
     if document["unconfirmed"]:
         from node.features.pooling.sharing.unconfirmed import NOTICE

@@ -16,6 +16,7 @@ from pathlib import Path
 import msgspec
 import pytest
 import trio
+import typer
 
 from identity.keys import PrivateKey
 from node.audit.verify import verify_ledger
@@ -441,6 +442,14 @@ def test_actors_that_an_earlier_node_holds_are_left_out(home: Home, tmp_path: Pa
         commands.backup(tmp_path / "one", home=used.path)
     assert "actors.sqlite3" in list_left_out(used, verify_backup(tmp_path / "one", ignore))
     assert "restart it with this release" in "".join(capsys.readouterr())
+
+
+def test_a_missing_folder_does_not_become_a_file(home: Home, tmp_path: Path):
+    with pytest.raises(typer.BadParameter, match="no folder"):
+        commands.backup(f"{tmp_path}/backups/", home=home.path)
+    (tmp_path / "backups").mkdir()
+    commands.backup(f"{tmp_path}/backups/", home=home.path)
+    assert len(list(tmp_path.glob("backups/*.backup"))) == 1
 
 
 def test_the_secrets_of_hooks_are_named_and_come_back_only_when_asked(home: Home, tmp_path, capsys):

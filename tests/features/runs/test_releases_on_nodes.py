@@ -23,10 +23,12 @@ pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 
 
 class Pair(Lab):
-    """Two nodes of the old release. Each user has a project, and types its node's release."""
+    """Two nodes of the old release. Each user has a project, and types its node's release.
+
+    Without a `commit`, both have this release from the start."""
 
     def __init__(self, folder, commit="58f1d4d9"):
-        old = unpack_release(commit, folder)
+        old = unpack_release(commit, folder) if commit else ROOT
         super().__init__(folder, list(PARTNERS), {"PYTHONPATH": str(old), "PYTHONSAFEPATH": "1"})
         self.releases = dict.fromkeys(self.names, old)
         self.projects = {name: folder / f"project-{name}" for name in self.names}

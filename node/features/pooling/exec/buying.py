@@ -25,6 +25,7 @@ from starlette.types import Receive, Scope, Send
 from econode.formats.commands import messages
 from econode.formats.commands.messages import (
     DEPOT_PREFIX,
+    OFFSET_PAST_LOG_END,
     WARE,
     Done,
     Fetched,
@@ -145,17 +146,30 @@ class CommandPurchases:
             return
         if (job := self._jobs.find(run.job)) and job.record.command:
             self._jobs.note_detached(job, True)
+        receipt = None
         try:
             receipt = await self._buyer.resume(run, lambda _: None)
             outcome = _decode_outcome(receipt.pieces if receipt else [])
         except Problem as problem:
             outcome = Outcome(failure=problem.detail, is_lost=problem.type == "seller-failed")
+        if receipt is None and outcome.is_lost and not run.is_cancelled:
+            outcome = await self._ask_outcome(run) or outcome
         if (job := self._jobs.find(run.job)) is not None and not _has_moved(job, run.id, outcome):
             self._experience.note_outcome(job, run.seller, outcome, run.paid)
             self._record_outcome(job, run.seller, run.id, outcome)
         self._buyer.runs.finish(run, 0)  # only now, since this lets the seller release the run
         with suppress(OSError):  # the store's warning reports it
             await self._node.services[RunStore].flush()  # the seller soon forgets the outcome
+
+    async def _ask_outcome(self, run: BoughtRun) -> Outcome | None:
+        """A restored node may wait for a call that it had closed after the backup. The seller has
+        then dropped the call, but still has the command."""
+        request = messages.encode(Poll(run.id, OFFSET_PAST_LOG_END))
+        with trio.move_on_after(_LOG_TIMEOUT_SECONDS), suppress(Problem, InvalidBytes):
+            response = await self._node.services[Channel].ask(run.seller, run.job, request)
+            progress: Progress = messages.decode(response, Progress)
+            return progress.read_outcome()
+        return None
 
     async def buy(self, purchase: Purchase) -> list[bytes]:
         job = self._jobs.get_run(purchase.run)

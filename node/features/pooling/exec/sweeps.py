@@ -49,6 +49,7 @@ _EAGER_SECONDS = 3.0
 _EAGER_STEP_SECONDS = 0.05
 """An attended sweep is stepped quickly for a while after an input has gone to or left a seller."""
 _SLOW_STEP_SECONDS = 10.0
+_RECORD_LOST = "this node has lost the record of its inputs, probably by a restore; run it again"
 
 
 class Sweeps:
@@ -72,6 +73,20 @@ class Sweeps:
                 self._pages[job] = {}
         for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
             self._pages.setdefault(job, {})[int(number)] = page
+        if not self._store.is_unreadable:
+            self._cancel_lost()
+
+    def _cancel_lost(self) -> None:
+        """A backup holds a detached sweep's job, but not its record. Without that, nothing of it
+        can be fetched, so it must neither cost nor count as unfetched."""
+        for job in list(self._jobs.list_newest()):
+            record = job.record
+            is_sweep = record.is_detached and record.command is None
+            is_settled = record.is_fetched or record.is_cancelled
+            if is_sweep and not is_settled and record.id not in self._shepherds:
+                record.is_cancelled = True
+                record.report = replace(record.report, reason=_RECORD_LOST)
+                self._jobs.save(job)
 
     def _register(self, sweep: SweepRecord) -> Shepherd:
         ask = partial(self._ask, sweep.job)
@@ -278,10 +293,15 @@ class Sweeps:
                     self._store.put(("endings", id_, b"%d" % number), None)
 
     def _get(self, prefix: str) -> Shepherd:
-        if shepherd := self._shepherds.get(self._jobs.get_own(prefix).record.id):
+        record = self._jobs.get_own(prefix).record
+        if shepherd := self._shepherds.get(record.id):
             return shepherd
         detail = f"this node has no record of an --each for job {prefix[:12]}"
-        raise Problem("not-found", detail, remedy="see `econode job list`", status=404)
+        is_lost = record.report.reason == _RECORD_LOST
+        remedy = (
+            "run it again; no backup holds that record" if is_lost else "see `econode job list`"
+        )
+        raise Problem("not-found", detail, remedy=remedy, status=404)
 
     def show(self, prefix: str, first: int | None = None) -> SweepShown:
         """With `first`, it lists the inputs from that index on."""
