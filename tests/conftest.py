@@ -14,6 +14,9 @@ pytest_plugins = ("tests.placing", "tests.sampling", "tests.skips", "tests.timin
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+for number in (signal.SIGHUP, signal.SIGQUIT):
+    if signal.getsignal(number) is signal.SIG_IGN:  # as under nohup; a handler is not inherited
+        signal.signal(number, lambda *_: None)
 # Each of the hundreds of processes would compile all its modules anew, a third of its start.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
