@@ -15,9 +15,11 @@ import pytest
 
 from devnet.bench.jobs.lab import Lab
 from econode.environments.conda_solving import find_channel
+from econode.formats.commands.container_paths import is_system_path
 from econode.machine.package_index import find_uv
 from node.machine.installation import make_command
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.containers.running import PYTHON
 from tests.features.exec.installed_projects import (
     install_with_cargo,
     install_with_go,
@@ -66,6 +68,8 @@ def lab(tmp_path_factory):
     folder = tmp_path_factory.mktemp("minimal")
     release = platform.freedesktop_os_release()["VERSION_CODENAME"]
     packages = "--include=bubblewrap,ca-certificates,libsqlite3-0"
+    if is_system_path(PYTHON):  # the node itself needs it
+        packages += ",python3"
     command = ["debootstrap", "--variant=minbase", packages, release, folder / "debian"]
     subprocess.run(command, check=True)
     with closing(_MinimalLab(folder, ["buyer", "seller"])) as lab:

@@ -102,7 +102,8 @@ class Mover:
         if job.record.id not in self._standbys:
             standby = Standby(job.record.id, {spare.seller: spare for spare in spares})
             self._standbys[job.record.id] = standby
-            self._store.put(("standby", b"", standby.job), standby)
+            with suppress(OSError):  # the store's warning reports it
+                await self._save(standby)  # the machine may be switched off next
 
     async def run(self) -> None:
         self._busy.clear()
