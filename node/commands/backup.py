@@ -89,9 +89,8 @@ def backup(
     from node.maintenance.backup import list_left_out, write_backup
 
     node_home = open_home(home)
-    if (
-        str(target).endswith("/") and not Path(target).is_dir()
-    ):  # it would become a file of that name
+    # Path drops the slash, so a missing folder would become a file of that name.
+    if str(target).endswith("/") and not Path(target).is_dir():
         raise typer.BadParameter(f"there is no folder {target}; make it first", param_hint="DIR")
     with show_progress(json) as progress:
         path, manifest = write_backup(
