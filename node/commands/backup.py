@@ -91,7 +91,8 @@ def backup(
     node_home = open_home(home)
     # Path drops the slash, so a missing folder would become a file of that name.
     if str(target).endswith("/") and not Path(target).is_dir():
-        raise typer.BadParameter(f"there is no folder {target}; make it first", param_hint="DIR")
+        message = f"there is no folder {target}; create that folder, and repeat the backup"
+        raise typer.BadParameter(message, param_hint="DIR")
     with show_progress(json) as progress:
         path, manifest = write_backup(
             node_home, Path(target), with_key=with_key, with_blobs=blobs, progress=progress
