@@ -25,7 +25,7 @@ ECONODE_ORDER = (
     *("version", "plain_text", "responses", "actor", "schemas", "text"),
     "exec.summary",  # `CommandFailed` holds one
     *("errors", "problem", "values", "formats", "runtime", "machine", "selling", "proofs"),
-    *("project", "environments", "folders", "images"),
+    *("project", "environments", "folders", "images", "system"),
     # The client's transport, which sends one request.
     *("client.quiet", "client.quiet_clients", "client.authorities", "client.address"),
     *("client.decoding", "client.call_socket", "client.transport", "client.plain_transport"),
@@ -69,6 +69,7 @@ NODE_ORDER = (
     "work",
     "containers",
     "folders",
+    "systems",
     "environments",
     "service_set",
     "place",

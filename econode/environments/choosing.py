@@ -54,8 +54,8 @@ def choose(
     It runs in `folder`. `root` is the project's top, if that lies above.
     """
     root = root or folder
-    path = _find_program(program, folder, variables)
-    interpreter = _find_program(_read_interpreter(path), folder, variables)
+    path = find_program(program, folder, variables)
+    interpreter = find_program(_read_interpreter(path), folder, variables)
     for candidate in (path, interpreter):
         prefix = os.path.dirname(os.path.dirname(candidate))
         is_python = _PYTHON.fullmatch(os.path.basename(candidate))
@@ -83,9 +83,7 @@ def choose(
     for top in (folder, root):
         if choice := _choose_prefix(f"{top}/.venv"):  # a Makefile may name it
             return choice._replace(is_optional=True)
-    python = _find_program("python", folder, variables) or _find_program(
-        "python3", folder, variables
-    )
+    python = find_program("python", folder, variables) or find_program("python3", folder, variables)
     if not python:
         return None
     choice = _choose_prefix(os.path.dirname(os.path.dirname(python))) or Choice(python, "")
@@ -143,7 +141,7 @@ def _choose_prefix(prefix: str) -> Choice | None:
     return None
 
 
-def _find_program(program: str, folder: str, variables: Mapping[str, str]) -> str:
+def find_program(program: str, folder: str, variables: Mapping[str, str]) -> str:
     """The absolute path of a program, with links unresolved; empty if there is none."""
     if "/" in program:
         path = os.path.normpath(os.path.join(folder, program))

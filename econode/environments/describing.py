@@ -22,6 +22,7 @@ from econode.environments.lock_files import LockFile, Platform, read_pixi_lock, 
 from econode.environments.memo import Watch, get_or_compute
 from econode.environments.translating import Translation
 from econode.errors import Error
+from econode.formats.commands.container_paths import is_system_path, is_within
 from econode.machine import package_index
 from econode.machine.environments import Lock, Package, decode_lock
 from econode.project.locking import list_lacking, lock_versions
@@ -34,7 +35,7 @@ _PROBE_SECONDS = 60
 _PROBE = """
 import sys
 sys.path[:] = [each for each in sys.path if each]
-import json, platform, site, sysconfig
+import json, os, platform, site, sysconfig
 sites, scripts = site.getsitepackages(), [sysconfig.get_path("scripts")]
 if site.ENABLE_USER_SITE:
     sites.insert(int(sys.prefix != sys.base_prefix), site.getusersitepackages())
@@ -42,7 +43,10 @@ if site.ENABLE_USER_SITE:
 kind = sys.implementation.name + sys.abiflags
 prefix = sys.prefix if sys.prefix != sys.base_prefix else ""
 system = [sys.platform, platform.machine().replace("arm64", "aarch64")]
-print("\\n" + json.dumps([kind, sys.version_info[:3], prefix, sites, scripts, *system]))
+base = os.path.realpath(getattr(sys, "_base_executable", "") or sys.executable)
+if prefix and base.startswith(os.path.realpath(prefix) + "/"):  # the environment has a copy
+    base = os.path.realpath("%s/bin/python%d.%d" % (sys.base_prefix, *sys.version_info[:2]))
+print("\\n" + json.dumps([kind, sys.version_info[:3], prefix, sites, scripts, *system, base]))
 """
 
 
@@ -54,6 +58,8 @@ class _Python(NamedTuple):
     script_folders: list[str]
     system: str
     machine: str
+    interpreter: str = ""
+    """The real path of the Python that an environment was made from."""
 
     @property
     def platform(self) -> Platform:
@@ -88,7 +94,10 @@ def describe(
         if choice.python:
             _watch_selection(choice.python, folder, watch)
             python = _probe(choice.python, folder, variables)
-            for site in () if choice.is_bare else python.sites:
+            sites = python.sites
+            if target.has_own_system and not choice.conda:
+                sites = _use_own_system(description, python)
+            for site in () if choice.is_bare else sites:
                 installed.add_site(Path(site))
             if python.is_foreign(target.machine):
                 folders = [Path(folder), *Path(folder).parents]
@@ -114,6 +123,15 @@ def describe(
     if installed.left_out:
         notices.append(describe_left_out(installed.left_out))
     return [data.decode(), json.dumps(carried), *dict.fromkeys(notices)]
+
+
+def _use_own_system(description: Description, python: _Python) -> list[str]:
+    """Use this machine's Python. Returns the folders of packages that its system does not bring."""
+    description.interpreter = python.interpreter
+    own = [python.virtual_prefix] if python.virtual_prefix else []
+    others = [site for site in python.sites if is_within(site, *own) or not is_system_path(site)]
+    description.sees_system_packages = others != python.sites
+    return others
 
 
 def _make_error(detail: str) -> Error:
@@ -267,7 +285,7 @@ def _find_obstacle(name: str, python: _Python, installed: InstalledPackages, tar
     if python.is_foreign(target.machine) and not installed.is_portable(name):
         return "compiled for another platform"
     needed = package.find_needed_glibc()
-    if needed > target.glibc:
+    if needed > target.glibc and not target.has_own_system:
         return "compiled for glibc {}.{}, while the seller has {}.{}".format(*needed, *target.glibc)
     return ""
 

@@ -77,6 +77,10 @@ class Description(Struct, omit_defaults=True):
     variables: Annotated[dict[_Variable, _Value], Meta(max_length=256)] = {}
     is_optional: bool = False
     """Whether the command may run without it: nobody activated it, and it may well be unused."""
+    interpreter: Annotated[str, Meta(pattern=rf"\A(/{_NAME}){{0,64}}\Z", max_length=1_024)] = ""
+    """The Python to use, if the command runs in the buyer's system. From revision 6 on."""
+    sees_system_packages: bool = False
+    """Whether the packages in that system count, too."""
     preferred: Annotated[list[str], Meta(max_length=PACKAGES_MAX)] = []
     """The packages whose files win where two wheels have the same path."""
     glibc: tuple[int, int] = GLIBC_MIN

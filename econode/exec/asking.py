@@ -7,6 +7,7 @@ from functools import partial
 
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.paths import PathNames
+from econode.exec.system.choosing import SystemChooser
 from econode.folders.consent import Consent, read_sellers
 from econode.folders.project import Project
 from econode.folders.scanning import Scan
@@ -44,7 +45,9 @@ class Question:
         recipients: Mapping[str, str],
         is_confirmed: bool,
         open_project: Callable[[bytes], Project],
+        system: SystemChooser | None = None,
     ) -> None:
+        self._system = system
         self._display = display
         self._consent = consent
         self._recipients = recipients
@@ -64,9 +67,26 @@ class Question:
             self._announce(new_sellers, _describe_size(shipment.scan))
         wanted = {*self._consent.proposed, *shipment.scan.wanted.values()}
         is_open = wanted - self._consent.read_answers(self._recipients).keys()
-        if self._may_ask and is_open and self._ask(is_first=False):
+        if self._may_ask and (is_open or self._is_system_open()) and self._ask(is_first=False):
             return pack(self._find_scope())
+        if self._system is not None and self._system.is_typed and self._is_system_open():
+            self._describe_system("--system sends ")
+            self._answer_system(is_agreed=True)
         return shipment
+
+    def _is_system_open(self) -> bool:
+        return self._system is not None and bool(self._system.list_open(self._recipients))
+
+    def _describe_system(self, lead: str) -> None:
+        from econode.exec.system.offering import describe_offer  # slow to import
+
+        assert self._system is not None
+        for line in describe_offer(self._system.list_open(self._recipients), lead):
+            self._display.print_status(line)
+
+    def _answer_system(self, is_agreed: bool) -> None:
+        assert self._system is not None
+        self._system.record(self._recipients, is_agreed)
 
     def _find_scope(self) -> Scope:
         return self._consent.find_scope(self._recipients)
@@ -95,19 +115,25 @@ class Question:
         names = PathNames(scope.root, scope.working_folder)
         for line in _describe_extras(extras, survey, names, consent.settings_file.name):
             self._display.print_status(f"  with {line}")
-        answer = self._display.ask(_choose_words(is_first, extras))
-        if is_first and answer not in (YES + _ONLY if extras else YES):
+        if offers_system := self._is_system_open():
+            self._describe_system("  with ")
+        answer = self._display.ask(_choose_words(is_first, extras, offers_system))
+        if is_first and answer not in (YES + _ONLY if extras or offers_system else YES):
             raise _make_refusal()
+        if offers_system:
+            self._answer_system(answer in YES)
         consent.record(self._recipients, extras, answer in YES)
         return answer in YES
 
 
-def _choose_words(is_first: bool, extras: set[Extra]) -> str:
+def _choose_words(is_first: bool, extras: set[Extra], offers_system: bool) -> str:
     if not is_first:
         return "Allow that too? [y/N]"
     if any(extra.kind is ExtraKind.MATCH for extra in extras):
         return "Send it all? (o sends only the folder, without those files) [y/N]"
-    return "Send it all? (o sends only the folder) [y/N]" if extras else "Send it? [y/N]"
+    if extras or offers_system:
+        return "Send it all? (o sends only the folder) [y/N]"
+    return "Send it? [y/N]"
 
 
 def _make_refusal() -> Problem:

@@ -18,7 +18,7 @@ from econode.text.quantities import format_count, render_duration
 
 _SETUP_SECONDS = 20.0
 """The usual time for which a project's first run at a seller installs packages."""
-_USUAL_BYTES_PER_SECOND = 2_500_000
+USUAL_BYTES_PER_SECOND = 2_500_000
 
 
 class Auction:
@@ -91,7 +91,7 @@ class Auction:
     def _make_offer(self, bid: CommandBid) -> Offer:
         upload_s = 0.0
         if bid.peer not in self.known_sellers:
-            bytes_per_s = bid.bytes_per_s or _USUAL_BYTES_PER_SECOND
+            bytes_per_s = bid.bytes_per_s or USUAL_BYTES_PER_SECOND
             upload_s = _SETUP_SECONDS + self.project_bytes / bytes_per_s
         return make_offer(bid, self._options.cores, upload_s)
 

@@ -13,6 +13,7 @@ from econode.exec.auction import find_obstacle
 from econode.exec.environment import EnvironmentPacker, read_target
 from econode.exec.link import Seller
 from econode.exec.open_job import OpenJob
+from econode.exec.system.choosing import SystemChooser
 from econode.folders.held import HeldResults
 from econode.folders.project import Project
 from econode.folders.scope import ExtraKind, is_within
@@ -23,6 +24,7 @@ from econode.formats.commands.messages import (
 )
 from econode.formats.commands.queue_messages import NO_BID
 from econode.formats.commands.revisions import SellerAbilities
+from econode.machine.platforms import read_glibc
 from econode.problem import Problem
 from econode.project.filtering import is_environment
 from econode.project.target import Target
@@ -73,6 +75,9 @@ class SellerChecker:
         self._open_project = open_project
         self._environment_packer = environment_packer
         self.images = images
+        self.system = SystemChooser(job)
+        self._programs: dict[str, str] = {}
+        """The program for which each seller was checked."""
         self.terms: dict[str, Done] = {}
         """Each seller's response to its latest probe."""
         self.targets: dict[str, Target] = {}
@@ -94,10 +99,13 @@ class SellerChecker:
         seller = self.make_seller(bid)
         if obstacle := find_obstacle(bid, self._options.cores, self._options.memory_bytes):
             raise seller.make_problem(obstacle)
+        self._programs[bid.peer] = program
         needed, machine = self._find_requirements(program)
         # The environment is chosen for the platform that a first probe reveals.
-        self._probe(bid, Probe(b"", self._consent.working_folder, machine, b""))
-        if self.images is not None:
+        self._probe(bid, first := Probe(b"", self._consent.working_folder, machine, b""))
+        if self._choose_system(bid, replace(first, program=os.fsencode(needed))):
+            needed = ""
+        elif self.images is not None:
             needed = ""
             self._check_image(self.images, seller)
         elif self._environment_packer.describe_tools(self.targets[bid.peer]):
@@ -107,9 +115,8 @@ class SellerChecker:
         probe = Probe(os.fsencode(needed), self._consent.working_folder, machine, description)
         try:
             self._probe(bid, probe)
-        except Problem:
-            if not self._bring_program(bid, probe):
-                raise
+        except Problem as problem:
+            self._bring_program_or_advise(bid, probe, problem)
         self._check_queue_options(seller)
         self._check_driver(seller, description)
         abilities = self.get_abilities(bid.peer)
@@ -121,6 +128,41 @@ class SellerChecker:
             raise seller.make_problem(TOO_OLD.format("--with"))
         if not abilities.extends_path and self.needs_git_stand_in:
             raise seller.make_problem(TOO_OLD.format("a job that has begun with its commit"))
+
+    def check_again(self, bid: CommandBid) -> None:
+        """Check a seller anew, after the user has declined some of the system."""
+        program = self._programs[bid.peer]
+        try:
+            self.check(bid, program)
+        except Problem as problem:
+            raise explain_no_seller([problem], program) from None
+
+    def _choose_system(self, bid: CommandBid, probe: Probe) -> bool:
+        """Whether the command is to run in this machine's system. `probe` names its program."""
+
+        def seller_lacks() -> bool:
+            description = self.capture_widest(bid).description
+            return self._is_refused(bid, replace(probe, environment=description))
+
+        program = os.fsdecode(probe.program)
+        seller = self.make_seller(bid)
+        is_used = self.system.choose(bid, seller, self.terms[bid.peer], program, seller_lacks)
+        self._note_target(bid)
+        if is_used:
+            is_used = self.system.require_python(bid.peer, self.capture_widest(bid).description)
+            self._note_target(bid)
+        return is_used
+
+    def _bring_program_or_advise(self, bid: CommandBid, probe: Probe, refusal: Problem) -> None:
+        try:
+            if not self._bring_program(bid, probe):
+                raise refusal
+        except Problem as problem:
+            is_lack = probe.program and not self._is_refused(bid, replace(probe, program=b""))
+            if is_lack and (advice := self.system.advise([bid.peer])):
+                detail = f"{problem.detail}; {advice}"
+                raise Problem(problem.type, detail, remedy=problem.remedy) from None
+            raise
 
     def _is_brought_as_before(self, program: str) -> bool:
         from econode.exec.toolchains import is_remembered  # slow to import
@@ -164,7 +206,21 @@ class SellerChecker:
     def _probe(self, bid: CommandBid, probe: Probe) -> None:
         response = self._probes.ask(self.make_seller(bid), probe)
         self.terms[bid.peer] = response
-        self.targets[bid.peer] = read_target(bid.machine, response)
+        self._note_target(bid)
+
+    def _is_refused(self, bid: CommandBid, probe: Probe) -> bool:
+        try:
+            self._probe(bid, probe)
+        except Problem:
+            return True
+        return False
+
+    def _note_target(self, bid: CommandBid) -> None:
+        target = read_target(bid.machine, self.terms[bid.peer])
+        if bid.peer in self.system.uses:  # the seller installs the packages, and this system runs
+            glibc = min(target.glibc, read_glibc() if any(read_glibc()) else target.glibc)
+            target = target._replace(stated_glibc=glibc, has_own_system=True)
+        self.targets[bid.peer] = target
 
     def capture_widest(self, bid: CommandBid) -> Captured:
         """The environment for a seller, with the project's widest root.

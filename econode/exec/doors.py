@@ -15,13 +15,13 @@ _COMMON = {"with": "tools", "cores": "cores", "budget": "budget"}
 _NAMES = {
     Door.PYTHON: _COMMON
     | {name: name for name in ("on", "memory", "gpus", "env", "image", "root", "include")}
-    | {name: name for name in ("outputs", "yes", "detach", "retry", "after")}
+    | {name: name for name in ("outputs", "yes", "detach", "retry", "after", "system")}
     | {"time": "time_limit", "check": "verify"},
     Door.MCP: _COMMON | {"memory": "memory", "detach": "detach"},
     Door.HTTP: _COMMON
     | {"on": "on", "gpus": "gpus", "env": "env", "memory": "memory_bytes", "time": "time_limit_s"},
 }
-_SWITCHES = ("yes", "detach", "retry", "check")
+_SWITCHES = ("yes", "detach", "retry", "check", "system")
 _LISTS = ("with", "include", "outputs")
 _OF_EXEC = "|".join([*_NAMES[Door.PYTHON], "dry-run", "forget", "fresh-cache"])
 _OPTION = re.compile(

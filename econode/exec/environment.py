@@ -19,6 +19,7 @@ from econode.folders.project import Project
 from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.formats.commands.messages import Done
+from econode.formats.commands.system_messages import System
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 from econode.project.environment_secrets import Finding
@@ -56,6 +57,8 @@ class Environment:
     image: bytes = b""
     """The folder among the `entries` that holds an image's tree."""
     entry_point: tuple[str, ...] = ()
+    system: System | None = None
+    """This machine's, if it goes along. Its listings are among the `entries`."""
 
 
 def read_target(machine: str, response: Done) -> Target:

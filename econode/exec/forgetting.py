@@ -10,6 +10,7 @@ from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import Launch
 from econode.exec.link import Seller
 from econode.exec.probing import PROBES_TOPIC
+from econode.exec.system.answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
 from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
 from econode.folders.consent import SELLERS_TOPIC
@@ -85,6 +86,7 @@ def _forget_answers(roots: list[str], peer: str) -> None:
         for topic in (f"answers {peer}", f"matches {peer}", f"approved {peer}", PROBES_TOPIC):
             for name in history.list_everybodys(topic):
                 history.forget(name)
+        history.forget(name_topic(peer))
         history.forget(SENT_TOPIC, [peer.encode()])
 
 

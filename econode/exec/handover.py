@@ -39,6 +39,8 @@ class CommandOptions(TypedDict, total=False):
         env: The variables to send. Your other variables stay here.
         tools: Programs to bring from conda-forge, as by `--with`.
         image: The container image to run in: one of Docker or Podman, an OCI layout or an archive.
+        system: True runs in a copy of this machine's system, and agrees that the partner can read
+            it. False runs in the partner's system. Default: as you have answered for the project.
         root: The folder to send, if it lies above `cwd`.
         include: Hidden or outside paths to send, too.
         outputs: Folders in which the command may write, replace and delete any data.
@@ -60,6 +62,7 @@ class CommandOptions(TypedDict, total=False):
     env: Mapping[str, str]
     tools: Sequence[str]
     image: Annotated[str, msgspec.Meta(min_length=1)] | None
+    system: bool | None
     root: str | None
     include: Sequence[str]
     outputs: Sequence[str]
@@ -100,6 +103,8 @@ def make_start_request(
         raise ValueError("`verify` compares the results while this program waits: omit `detach`")
     if options.get("image") and options.get("tools"):
         raise ValueError("an image brings its own programs: omit `tools`")
+    if options.get("image") and options.get("system"):
+        raise ValueError("an image takes the place of a system: omit `system`")
     if unknown := options.keys() - CommandOptions.__annotations__:
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")

@@ -1,6 +1,7 @@
 """Holds the parts of one `econode exec`, for a single command and for `--each`."""
 
 import os
+from collections.abc import Collection
 from typing import TYPE_CHECKING
 
 from econode.exec.checking import SellerChecker
@@ -62,6 +63,7 @@ class Launch:
         self.packer.inform_auction()
 
     def close(self) -> None:
+        self.packer.close()
         for project in self._projects.values():
             project.close()
         if self.checker.images is not None:
@@ -73,6 +75,11 @@ class Launch:
                 os.fsdecode(root), self.options.variables, self.consent.token
             )
         return self._projects[root]
+
+    def explain_system(self, peers: Collection[str], output: bytes = b"") -> None:
+        """Say what the choice of system may have to do with a failure at these sellers."""
+        for line in self.packer.explain_failure(peers, output):
+            self.display.print_status_once(line)
 
     def make_reporter(self) -> Reporter:
         return Reporter(

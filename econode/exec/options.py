@@ -50,6 +50,8 @@ class Options:
     idle_s: int = 0
     """If set, the job is a workspace, which ends after so long without a step."""
     image: str = ""
+    system: bool | None = None
+    """True for --system and False for --no-system. With None, the user's earlier answer counts."""
     uses_entry_point: bool = True
     """False if `argv` is the image's own command, which begins with its entry point."""
     typed_argv: Sequence[str] = ()

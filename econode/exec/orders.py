@@ -65,6 +65,7 @@ class OrderMaker:
             programs=os.fsencode(shipment.find_git_programs()),
             image=environment.image,
             entry_point=tuple(map(os.fsencode, environment.entry_point)),
+            system=environment.system,
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
             gpus=self._options.gpus if self._checker.terms[seller.peer].gpus else 0,
@@ -98,6 +99,8 @@ def _choose_zone(environment: Environment, typed: Mapping[str, str]) -> tuple[st
     """The value of TZ, and the rule that replaces it at a seller which lacks that zone."""
     wanted = {**os.environ, **environment.variables, **typed}.get("TZ")
     zone, rule = including.read_time_zone(wanted)
+    if environment.system is not None:  # it has this machine's zones
+        return zone, ""
     if not environment.image:
         return zone, rule
     has_zone = (

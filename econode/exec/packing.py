@@ -1,8 +1,9 @@
 """Packs a job's project and environments, as far as the user agrees to send them."""
 
 import os
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from econode.exec import asking, dependencies, including, routes, transfer
 from econode.exec.checking import OUTSIDE_INCLUDES, TOO_OLD, SellerChecker
@@ -29,6 +30,9 @@ from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import (
     JobShown,
 )
+
+if TYPE_CHECKING:
+    from econode.exec.system.bundling import SystemBundle
 
 _SIZE_TOPIC = "size"
 _SIZE_STEP_BYTES = 1 << 20
@@ -70,6 +74,33 @@ class ProjectPacker:
         self.environments: dict[str, Environment] = {}
         self.chained_jobs: Collection[str] = ()
         """The unfetched jobs that this one follows, or that will follow it."""
+        self._job = job
+        self._system: SystemBundle | None = None
+        if checker.system.is_likely():
+            self._open_system()
+
+    def close(self) -> None:
+        if self._system is not None:
+            self._system.close()
+
+    def _open_system(self) -> "SystemBundle":
+        if self._system is None:
+            from econode.exec.system.bundling import SystemBundle  # slow to import
+
+            self._system = SystemBundle(self._job, self._checker.system)
+        return self._system
+
+    def stop_supplying(self) -> None:
+        """End the sellers' access to this machine's system, since their runs are over."""
+        if self._system is not None:
+            self._system.stop_supplying()
+
+    def explain_failure(self, peers: Collection[str], output: bytes = b"") -> Iterator[str]:
+        """What the choice of system may have to do with a command's failure at these sellers."""
+        if advice := self._checker.system.advise(peers):
+            yield f"it ran in the partner's system; {advice}"
+        if self._system is not None and not self._checker.system.uses.keys().isdisjoint(peers):
+            yield from self._system.explain_failure(output)
 
     def inform_auction(self) -> None:
         """Give the auction the project's last size, and the seller that holds its results.
@@ -89,6 +120,7 @@ class ProjectPacker:
 
     def prepare(self, bids: Sequence[CommandBid], runs_here: bool = False) -> None:
         """Settle with the user what goes to these sellers, scan it, and say what is left out."""
+        self.stop_supplying()  # the command may have been withdrawn from another seller
         recipients = _name_recipients(bids)
         if len(bids) == 1 and not runs_here:
             self._only_seller = bids[0].peer
@@ -103,9 +135,8 @@ class ProjectPacker:
         self._consent.proposed |= {x for x in locks if not typed.allows_dependencies(x.path)}
         if self._options.is_confirmed and packages:
             self._agree_to_packages(recipients, packages)
-        asking.Question(
-            self._display, self._consent, recipients, self._options.is_confirmed, self._open_project
-        ).settle(self._pack)
+        self._settle(recipients, self._pack)
+        self._name_other_systems(bids)
         self._checker.needs_git_stand_in = bool(self.shipment.git.programs)
         history = self.shipment.project.history
         size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
@@ -127,6 +158,22 @@ class ProjectPacker:
                     f"{name} has an older release: it keeps no ~/.cache,"
                     " and drops what the command writes outside the project"
                 )
+
+    def _settle(self, recipients: dict[str, str], pack: Callable[[Scope], Shipment]) -> None:
+        system = self._checker.system
+        is_confirmed = self._options.is_confirmed
+        question = asking.Question(
+            self._display, self._consent, recipients, is_confirmed, self._open_project, system
+        )
+        question.settle(pack)
+        while system.declined:
+            self._checker.check_again(system.declined.popitem()[1])
+
+    def _name_other_systems(self, bids: Sequence[CommandBid]) -> None:
+        others = [x for x in bids if x.peer not in self._checker.system.uses]
+        if 0 < len(others) < len(bids):
+            names = ", ".join(self._checker.make_seller(bid).name for bid in others)
+            self._display.print_status(f"your system does not go to {names}, so results may differ")
 
     def _settle_image(self, bids: Sequence[CommandBid]) -> None:
         if bids and (images := self._checker.images) is not None:
@@ -151,17 +198,14 @@ class ProjectPacker:
             self._agree_to_packages(recipients, packages)
         if is_confirmed:
             self._settle_image([bid])
-        if is_confirmed and not self.may_join(bid.peer, is_confirmed=True):
+        if is_confirmed and not self._may_get_files(bid.peer, is_confirmed=True):
             return False
-        question = asking.Question(
-            self._display, self._consent, recipients, is_confirmed, self._open_project
-        )
         try:
             with self._display.lock:
                 self._settle_image([bid])
-                question.settle(lambda _: self.shipment)
+                self._settle(recipients, lambda _: self.shipment)
         except Problem as problem:
-            if problem.type != "not-confirmed":
+            if problem.type not in ("not-confirmed", "no-seller"):
                 raise
             return False
         return self.may_join(bid.peer, is_confirmed=True)
@@ -186,10 +230,20 @@ class ProjectPacker:
         return get_token(job) if job else "unknown"  # it may have been a token's
 
     def may_join(self, peer: str, is_confirmed: bool = False) -> bool:
-        """Whether the user has agreed earlier that this seller gets all of the shipment."""
-        shipment = self.shipment
+        """Whether the user has agreed earlier that this seller gets all of the shipment.
+
+        If the job runs in this machine's system, that must be agreed for the seller, too.
+        """
         if peer in self.environments:
             return True
+        system = self._checker.system
+        has_system = self._options.system or any(x.system for x in [*self.environments.values()])
+        if has_system and (not system.is_agreed(peer) or system.list_open([peer])):
+            return False
+        return self._may_get_files(peer, is_confirmed)
+
+    def _may_get_files(self, peer: str, is_confirmed: bool) -> bool:
+        shipment = self.shipment
         if shipment.baseline.overlay:  # these are the held results of another seller
             return False
         is_known = is_confirmed or peer in read_sellers(shipment.project.history)
@@ -197,6 +251,9 @@ class ProjectPacker:
 
     def admit(self, bid: CommandBid) -> None:
         """Add a checked seller that `may_join`, after `prepare`."""
+        if self._checker.system.list_open([bid.peer]):  # nobody is asked in the middle of a job
+            self._checker.system.stop_asking()
+            self._checker.check_again(bid)
         self.environments[bid.peer] = self._pack_environment(bid)
 
     def note_recipients(self, bids: Sequence[CommandBid]) -> None:
@@ -213,7 +270,7 @@ class ProjectPacker:
         scope = self.shipment.scope
         target = self._checker.targets[bid.peer]
         if obstacle := dependencies.find_unrunnable(
-            self.shipment, target, bool(self._options.image)
+            self.shipment, target, bool(self._options.image) or target.has_own_system
         ):
             remedy = (
                 f"choose another partner by --on; or name that folder in {IGNORE_FILE}, and install"
@@ -230,6 +287,8 @@ class ProjectPacker:
         dependencies.add_caches(environment, scope)
         if self._checker.images is not None:
             self._checker.images.add_to(environment, target.machine)
+        if use := self._checker.system.uses.get(bid.peer):
+            self._open_system().add_to(environment, use)
         return environment
 
     def _pack(self, scope: Scope) -> Shipment:
@@ -269,7 +328,10 @@ class ProjectPacker:
         environment = self.environments[seller.peer]
         included = [*shipment.scan.list_included(), *environment.entries.values()]
         source = partial(shipment.open_included_chunks, further_locations=environment.locations)
-        return transfer.upload(host or seller, included, source, self._display)
+        recipe = transfer.upload(host or seller, included, source, self._display)
+        if environment.system is not None:
+            self._open_system().send(seller, self._checker.system.uses[seller.peer])
+        return recipe
 
 
 def _name_recipients(bids: Sequence[CommandBid]) -> dict[str, str]:

@@ -396,6 +396,15 @@ def _prepare_interaction(launch: Launch, command: RemoteCommand, order: Order) -
         launch.display.announce_attended(launch.link.job)
 
 
+def _explain_failure(launch: Launch, seller: Seller, output: bytes) -> None:
+    from econode.exec.failure_hints import FailureHints  # slow to import
+
+    hints = FailureHints(launch.packer.shipment, launch.consent, launch.options.argv)
+    for line in hints.explain_failure(output, bool(launch.options.image)):
+        launch.display.print_status(line)
+    launch.explain_system([seller.peer], output)
+
+
 def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> int:
     display = launch.display
     seller = command.seller
@@ -435,6 +444,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         forwarder.is_over.set()
         signal.signal(signal.SIGINT, previous_handler)
     assert outcome is not None
+    launch.packer.stop_supplying()
     display.summary.exit_code = outcome.exit_code
     note_unfetched(history, launch.job)
     with returning.explain_delivery_errors(launch.job):
@@ -450,11 +460,7 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
     reporter = launch.make_reporter()
     display.print_status(f"{ending}; {reporter.describe_changes(report)}")
     if outcome.exit_code and not forwarder.interrupts:
-        from econode.exec.failure_hints import FailureHints  # slow to import
-
-        hints = FailureHints(launch.packer.shipment, launch.consent, launch.options.argv)
-        for line in hints.explain_failure(bytes(tail), bool(launch.options.image)):
-            display.print_status(line)
+        _explain_failure(launch, seller, bytes(tail))
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
     if has_failed(report):
         return OWN_FAILURE_EXIT_CODE

@@ -56,6 +56,8 @@ def _find_obstacle(launch: Launch, winner: str, order: Order) -> str | None:
         return "it may need a folder that this partner grants"
     if order.has_input:
         return "only this partner has its standard input"
+    if order.system is not None:
+        return "only this partner has all of your system"
     entries = [*shipment.entries.values(), *shipment.scan.list_included()]
     entries += launch.packer.environments[winner].entries.values()
     if count_bytes(b"".join(entry.recipe for entry in entries)) > SNAPSHOT_BYTES_MAX:
@@ -74,7 +76,7 @@ def _admit(launch: Launch, bid: CommandBid, winner: str) -> bool:
     lacks_gpu = here.gpus and not there.gpus and launch.options.gpus != 0
     if lacks_gpu or (here.has_network and not there.has_network):
         return False
-    if not checker.get_abilities(bid.peer).has_queue:
+    if not checker.get_abilities(bid.peer).has_queue or bid.peer in checker.system.uses:
         return False
     launch.packer.admit(bid)
     return True

@@ -132,20 +132,20 @@ def _send(
 ) -> None:
     batches = list(batch_keys(keys))
     meter = Meter(display, "sending", count_bytes(b"".join(keys)))
-    responses = seller.ask_all(_compress(map(read, batches)), Done)
+    responses = seller.ask_all(compress_all(Chunks(read(batch)) for batch in batches), Done)
     for batch, _ in zip(batches, responses, strict=True):
         meter.add(count_bytes(b"".join(batch)))
 
 
-def _compress(batches: Iterator[list[bytes]]) -> Iterator[bytes]:
-    """Encode each batch as a request, compressing harder while the network is the bottleneck."""
+def compress_all(requests: Iterator[messages.Request]) -> Iterator[bytes]:
+    """Encode each request, compressing harder while the network is the bottleneck."""
     level_index = 2
     working_s = waiting_s = 0.0
-    for number, chunks in enumerate(batches, 1):
+    for number, request in enumerate(requests, 1):
         began_s = time.monotonic()
-        request = messages.encode(Chunks(chunks), _COMPRESSION_LEVELS[level_index])
+        encoded = messages.encode(request, _COMPRESSION_LEVELS[level_index])
         ready_s = time.monotonic()
-        yield request
+        yield encoded
         working_s += ready_s - began_s
         waiting_s += time.monotonic() - ready_s
         if number % _BATCHES_PER_ADJUSTMENT == 0:

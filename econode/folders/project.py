@@ -124,10 +124,10 @@ class Project:
         indexed = self._find_indexed(path, status)
         if indexed is not None and indexed.secrets_digest == self._secrets_digest:
             return indexed.finding
-        is_settled = _is_settled(path, status, time.time_ns())
+        was_settled = is_settled(path, status, time.time_ns())
         with open(os.open(location, READ_FLAGS), "rb") as file:
             finding = search_secrets(file.read(SECRET_SEARCH_BYTES), self._secrets)
-        if is_settled:
+        if was_settled:
             self._put(path, status, indexed.recipe if indexed else None, finding)
         return finding
 
@@ -139,7 +139,7 @@ class Project:
         if indexed is not None and indexed.recipe is not None:
             entry = _make_entry(path, indexed.recipe, status)
             return entry, self.search_file(path, location, status)
-        is_settled = _is_settled(path, status, time.time_ns())
+        was_settled = is_settled(path, status, time.time_ns())
         recipe = bytearray()
         head = b""
         descriptor = os.open(location, READ_FLAGS)
@@ -156,7 +156,7 @@ class Project:
             finding = self.search_file(path, location, status)
         else:
             finding = search_secrets(head[:SECRET_SEARCH_BYTES], self._secrets)
-        if is_settled:
+        if was_settled:
             self._put(path, status, bytes(recipe), finding)
         return _make_entry(path, bytes(recipe), status), finding
 
@@ -181,7 +181,7 @@ def _identify_rules() -> bytes:
     return hashlib.sha256(b"%d %b" % (_INDEX_FORMAT, code)).digest()
 
 
-def _is_settled(path: bytes, status: os.stat_result, at_ns: int) -> bool:
+def is_settled(path: bytes, status: os.stat_result, at_ns: int) -> bool:
     """Whether any change of a file after that time would also change its stamp."""
     has_subsecond_times = status.st_ctime_ns % _SECOND_NS != 0
     settled_ns = status.st_ctime_ns + (_SETTLED_NS if has_subsecond_times else 2 * _SECOND_NS)
@@ -249,7 +249,7 @@ class LocalChunks:
 
     def _is_as_scanned(self, path: bytes, descriptor: int) -> bool:
         status = os.fstat(descriptor)
-        if not _is_settled(path, status, self.scanned_ns):
+        if not is_settled(path, status, self.scanned_ns):
             return False
         if (identity := (path, make_stamp(status))) not in self._confirmed:
             entry = self._large[path]

@@ -20,6 +20,8 @@ class Target(NamedTuple):
     """The newest version of CUDA that its driver runs. Releases before 0.6.0 do not state it."""
     linux: tuple[int, int] | None = None
     microarchitecture: str = ""
+    has_own_system: bool = False
+    """Whether the command runs there in a copy of this machine's system."""
 
     @property
     def glibc(self) -> Glibc:

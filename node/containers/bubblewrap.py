@@ -86,7 +86,7 @@ class Bubblewrap:
         _chown_streams(streams)
         self._info_fd = _make_memory_file(b"", cleanup)
         options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
-        if spec.image is not None:  # without these, bash would load the image's modules for users
+        if not spec.has_host_system:  # without these, bash would load the buyer's modules for users
             options += ["--setenv", "SHELL", SHELL, "--setenv", "HOME", HOME]
         options += ["--info-fd", "6", "--seccomp", "7"]
         call_filter = build_filter(platform.machine(), compute_allocation_limit(spec))
@@ -108,7 +108,12 @@ class Bubblewrap:
                 self.programs = program_watch.ProgramWatch(spec.watched_environment)
                 tether = inherited.enter_context(Tether(programs=False))
             channels = tether.descriptors if tether else ()
+            fuse: tuple[int, ...] = ()
+            if spec.supply is not None:
+                fuse = (inherited.enter_context(spec.supply.server.start()).fileno(),)
+                cleanup.callback(spec.supply.server.close)
             plan = {
+                "fuse": (layout.fuse_folder, *fuse) if fuse else (),
                 "watch": channels and (*channels, *program_watch.build_filter()),
                 "command": [command, "--args", "8", *name_program(spec, SHELL), START_SCRIPT],
                 "descriptors": descriptors,
@@ -126,7 +131,7 @@ class Bubblewrap:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=[plan_fd, *descriptors, *channels],
+                pass_fds=[plan_fd, *descriptors, *channels, *fuse],
                 cwd="/",
                 start_new_session=True,
             )

@@ -113,7 +113,12 @@ class Container:
 
     def kill(self) -> None:
         if not self._has_ended:
-            self._processes.kill()
+            self._kill_all()
+
+    def _kill_all(self) -> None:
+        self._processes.kill()
+        if self._spec.supply is not None:  # a process that waits for a file may not die before
+            self._spec.supply.server.close()
 
     def set_frozen(self, is_frozen: bool) -> None:
         """Stop or resume all processes."""
@@ -167,6 +172,8 @@ class Container:
             await self._kill_on_failure(partial(trio.to_thread.run_sync, self._disk.check, None))
         if self._failure is not None:
             raise self._failure
+        if self._spec.supply is not None:
+            self._spec.supply.check()
         if code == _KILLED and self.has_seen_memory_kill():
             detail = (
                 f"the seller ran out of memory, and its kernel killed {self._spec.subject}, which"
@@ -197,7 +204,7 @@ class Container:
         self._has_ended = True
         self._watched.discard(self)
         self.ports.close()
-        self._processes.kill()
+        self._kill_all()
         with trio.CancelScope(shield=True):
             await _poll_until(self._processes.have_ended)
 
@@ -209,7 +216,7 @@ class Container:
         except OSError as error:
             detail = f"the container cannot be watched: {error.strerror}"
             self._failure = self._failure or RunFailed("crashed", detail)
-        self._processes.kill()
+        self._kill_all()
 
     def _poll(self, crowding: float) -> float:
         """Check the limits, and return the CPU time that this took. Blocks."""
@@ -321,6 +328,8 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
         container.shells = Shells(spec, bubblewrap.shell_control, processes, cleanup)
         container.steps = Steps(spec, container.shells, processes)
         container.services.append(container.shells.watch)
+    if spec.supply is not None:
+        container.services.append(spec.supply.watch)
     if layout.unshielded:
         container.services.append(partial(granted_folders.watch, layout.unshielded))
     bubblewrap.release(command_pid, cleanup)

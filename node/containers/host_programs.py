@@ -1,4 +1,4 @@
-"""Finds the parts of the host that a container with an image still needs.
+"""Finds the parts of the host that a container still needs with a buyer's image or system.
 
 The start script sets a limit and waits for the node, so the image's own shell must not run it. The
 host's shell does, with the host's loader and libraries. An image therefore needs no shell at all.
@@ -42,7 +42,9 @@ def _read_output(*command: str) -> str:
             command, env={"PATH": SYSTEM_PATH}, stdin=subprocess.DEVNULL, capture_output=True
         )
     except OSError:
-        raise RunFailed("crashed", f"this seller needs {command[0]} to run an image") from None
+        raise RunFailed(
+            "crashed", f"this seller needs {command[0]} to run your image or system"
+        ) from None
     return os.fsdecode(done.stdout)
 
 
@@ -59,7 +61,7 @@ def list_start_files() -> tuple[Mount, ...]:
 
 def name_program(spec: Spec, program: str) -> list[str]:
     """The words that start one of those programs in a container."""
-    if spec.image is None:
+    if spec.has_host_system:
         return [program]
     inside = f"{_FOLDER}/{os.path.basename(program)}"
     loaders = [x.target for x in list_start_files() if x.target.startswith(f"{_FOLDER}/ld-")]

@@ -14,9 +14,13 @@ STAGE = "/tmp"
 """The folder in which bubblewrap finds a root node's private files, each under its index."""
 TRY_OVERLAY = "--try-overlay"
 """With this argument and two folders, the script only tries to mount an overlay."""
+TRY_FUSE = "--try-fuse"
+"""With this argument and a folder, the script only tries to mount with FUSE."""
+FUSE_DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x20000
 _CLONE_NEWUSER = 0x10000000
 _MS_RDONLY = 1
+_MS_NOSUID_NODEV = 0x2 | 0x4
 _MS_KEPT = 0x2 | 0x4 | 0x8 | 0x400 | 0x800
 """nosuid, nodev, noexec, noatime and nodiratime, which have the same values in `statvfs`."""
 _MS_REMOUNT = 0x20
@@ -70,6 +74,27 @@ def _overlay(source: str, empty: str) -> None:
     _mount("overlay", empty, _MS_RDONLY, b"overlay", options)
     for layer in layers:
         os.close(layer)
+
+
+def _mount_fuse(folder: str) -> int:
+    """Returns the device. It must be opened in the user namespace that owns the mount."""
+    device = os.open(FUSE_DEVICE, os.O_RDWR)
+    options = b"fd=%d,rootmode=40000,user_id=%d,group_id=%d,allow_other,default_permissions"
+    options %= (device, os.geteuid(), os.getegid())
+    _mount("econode", folder, _MS_RDONLY | _MS_NOSUID_NODEV, b"fuse", options)
+    return device
+
+
+def _hand_over_fuse(folder: str, channel: int) -> None:
+    """Mount with FUSE, and send the node the device. The container never sees it."""
+    import _socket
+
+    device = _mount_fuse(folder)
+    node = _socket.socket(fileno=channel)
+    rights = _socket.SOL_SOCKET, _socket.SCM_RIGHTS, device.to_bytes(4, sys.byteorder)
+    node.sendmsg([b"\0"], [rights])
+    node.close()
+    os.close(device)
 
 
 def _protect(path: str) -> None:
@@ -153,8 +178,10 @@ def _launch() -> None:
     # bubblewrap stays as process 1, so a command could change a file of this user by /proc/1/exe.
     program = plan["command"][0]
     is_exposed = not plan["owner"] and os.stat(program).st_uid == os.geteuid()
-    if plan["owner"] or plan["overlays"] or is_exposed:
+    if plan["owner"] or plan["overlays"] or plan["fuse"] or is_exposed:
         _unshare_mounts()
+    if plan["fuse"]:
+        _hand_over_fuse(*plan["fuse"])
     if is_exposed:
         _protect(program)
     for source, empty in plan["overlays"]:
@@ -179,6 +206,9 @@ if __name__ == "__main__":
         if sys.argv[1] == TRY_OVERLAY:
             _unshare_mounts()
             _overlay(*sys.argv[2:])
+        elif sys.argv[1] == TRY_FUSE:
+            _unshare_mounts()
+            _mount_fuse(sys.argv[2])
         else:
             _launch()
     except OSError as error:

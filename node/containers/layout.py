@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterable, Sequence
 from contextlib import ExitStack
+from itertools import count
 from pathlib import Path, PurePosixPath
 
 from econode.formats.commands.container_paths import (
@@ -21,11 +22,21 @@ from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
 from node.containers.script import USER, render_start_script
-from node.containers.spec import START_SCRIPT, STEPS_FOLDER, Mount, Spec, get_container_uid_gid
+from node.containers.spec import (
+    START_SCRIPT,
+    STEPS_FOLDER,
+    BuyerSystem,
+    Mount,
+    Spec,
+    get_container_uid_gid,
+)
+from node.containers.trees import DiskTree, Tree, has_mount_point
 
 MOUNTS_MAX = 512
 USER_ID = 1_000
-_PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
+PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
+_BASE_PARTS = (*SYSTEM_FOLDERS, "/etc", "/var")
+"""The targets of a buyer's system that are mounted like an image. Its others are installations."""
 _HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
 _MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
 _GENERATED_ETC_FILES = {
@@ -56,8 +67,18 @@ class Layout:
         """The granted folders without an overlay, which must be watched for sockets and pipes."""
         self.temporary = [spec.scratch / name for name in _TEMPORARY]
         self.devices = gpus.list_devices(spec.gpus)
+        self.fuse_folder = ""
+        """Where the launcher mounts the parts of a buyer's system that have not fully arrived."""
+        self._installations: dict[Mount, Tree] = {}
+        """Those of a buyer's system. Their sources are paths for bubblewrap."""
         _check(spec)
-        hidden = self._add_host_system() if spec.image is None else self._add_image(spec.image)
+        hidden = []  # an image or a buyer's system has none of the owner's files
+        if spec.image is not None:
+            self._add_image(spec.image)
+        elif spec.system is not None:
+            self._add_buyer_system(spec.system)
+        else:
+            hidden = self._add_host_system()
         self._add_kernel_files(hidden)
         contents = {x: text.encode() for x, text in render_cpu_files(spec.cores, cpus).items()}
         for target, content in {START_SCRIPT: render_start_script(spec), **contents}.items():
@@ -94,24 +115,65 @@ class Layout:
 
     def _add_host_system(self) -> list[str]:
         """Returns the folders that must be hidden in it."""
-        self._show((*SYSTEM_FOLDERS, *_PUBLIC_STATE))
+        self._show((*SYSTEM_FOLDERS, *PUBLIC_STATE))
         self._add_etc()
         return [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
 
-    def _add_image(self, image: Path) -> list[str]:
-        """Returns the folders that must be hidden in it: none, since all of it is the buyer's."""
+    def _add_image(self, image: Path) -> None:
+        own_files = self._write_own_files()
+        points = self._list_mount_points(own_files)
+        self.options += image_mounts.list_options(DiskTree(image), self.stage(image), points)
+        self._add_host_files(own_files)
+
+    def _add_buyer_system(self, system: BuyerSystem) -> None:
+        _check_system(system)
+        own_files = self._write_own_files()
+        points = self._list_mount_points(own_files)
+        parts = dict(zip(system.parts, self._stage_parts(system), strict=True))
+        # An environment, an included folder or a granted one takes the place of an installation.
         spec = self._spec
-        own_files = [Mount(spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
-        for file in own_files:
+        taken = [spec.path, *(mount.target for mount in _list_mounts(spec))]
+        for part, staged in parts.items():
+            if part.target not in _BASE_PARTS and not is_within(part.target, *taken):
+                self._installations[Mount(Path(staged), part.target)] = part.tree
+                points[part.target] = True
+        for part, staged in parts.items():
+            if part.target in _BASE_PARTS:
+                self.options += image_mounts.list_options(part.tree, staged, points, part.target)
+        for path, target in system.links.items():
+            self.options += ["--symlink", target, path]
+        self._add_host_files(own_files)
+
+    def _stage_parts(self, system: BuyerSystem) -> list[str]:
+        served = ""
+        if system.supply is not None:
+            (folder := self._spec.scratch / "system").mkdir()
+            self.fuse_folder = str(folder.resolve())
+            served = self.stage(folder)
+        numbers = count()
+        return [
+            self.stage(part.source) if part.source else f"{served}/{next(numbers)}"
+            for part in system.parts
+        ]
+
+    def _write_own_files(self) -> list[Mount]:
+        """The files that cover those in the /etc of an image or a buyer's system."""
+        files = [Mount(self._spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
+        for file in files:
             _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, "").encode())
+        return files
+
+    def _list_mount_points(self, own_files: list[Mount]) -> dict[str, bool]:
+        """The target of each later mount, and whether it is a folder."""
+        spec = self._spec
         mounts = (*own_files, *spec.caches, *_list_mounts(spec))
         points = {mount.target: mount.source.is_dir() for mount in mounts}
-        points |= dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
-        self.options += image_mounts.list_options(image, self.stage(image), points)
-        drivers = host_programs.list_driver_files() if spec.gpus else []
+        return points | dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
+
+    def _add_host_files(self, own_files: list[Mount]) -> None:
+        drivers = host_programs.list_driver_files() if self._spec.gpus else []
         for file in (*own_files, *host_programs.list_start_files(), *drivers):
             self._bind("--ro-bind", file)
-        return []
 
     def _add_kernel_files(self, hidden: list[str]) -> None:
         self._show((*_HARDWARE, *(gpus.SYSTEM_FILES if self.devices else ())))
@@ -146,20 +208,34 @@ class Layout:
         writable += [Mount(spec.folder, spec.path), *spec.caches]
         for mount in writable:
             chown_to_container(mount.source)
-        mounts_by_target = {mount.target: mount for mount in (*writable, *_list_mounts(spec))}
-        read_only = (*_PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden))
+        mounts = (*self._installations, *writable, *_list_mounts(spec))
+        mounts_by_target = {mount.target: mount for mount in mounts}
+        read_only = (*PUBLIC_STATE, *set(HIDDEN_FOLDERS).difference(hidden))
         for target, mount in sorted(mounts_by_target.items()):
-            if spec.image is None and is_within(target, *read_only):
+            if spec.has_host_system and is_within(target, *read_only):
                 detail = f"this seller cannot mount anything at {target!r}; move the folder"
                 raise RunFailed("crashed", detail)
             parents = map(str, PurePosixPath(target).parents)
             enclosing = (mounts_by_target[path] for path in parents if path in mounts_by_target)
-            if outer := next(enclosing, None):
-                prepare_mount_point(mount, outer, cleanup if outer in writable else None)
-            if mount in spec.granted_folders:
+            is_folder = mount in self._installations or mount.source.is_dir()
+            if (outer := next(enclosing, None)) in self._installations:
+                self._require_mount_point(target, is_folder, outer)
+            elif outer:
+                prepare_mount_point(
+                    target, is_folder, outer, cleanup if outer in writable else None
+                )
+            if mount in self._installations:
+                self.options += ["--ro-bind", str(mount.source), target]
+            elif mount in spec.granted_folders:
                 self._bind_granted(mount)
             else:
                 self._bind("--bind" if mount in writable else "--ro-bind", mount)
+
+    def _require_mount_point(self, target: str, is_folder: bool, installation: Mount) -> None:
+        tree = self._installations[installation]
+        if not has_mount_point(tree, target.removeprefix(installation.target), is_folder):
+            detail = f"cannot mount {target!r} within your installation {installation.target!r}"
+            raise RunFailed("crashed", f"{detail}; move one of the two")
 
     def _bind_granted(self, mount: Mount) -> None:
         source = mount.source.resolve(strict=True)
@@ -189,6 +265,20 @@ def _list_mounts(spec: Spec) -> list[Mount]:
     ]
 
 
+def _check_system(system: BuyerSystem) -> None:
+    """bubblewrap would follow a link in the root folder, so nothing may be mounted behind one."""
+    targets = [part.target for part in system.parts]
+    for path, target in system.links.items():
+        is_in_the_way = any(is_within(other, path) for other in targets)
+        if path not in SYSTEM_FOLDERS[1:] or is_in_the_way or not target or "\0" in target:
+            raise RunFailed("crashed", f"a system cannot have a link at {path[:80]!r}")
+    for target in targets:
+        if target not in (*_BASE_PARTS, "/usr/local") and (flaw := find_mount_obstacle(target)):
+            raise RunFailed("crashed", flaw)
+        if targets.count(target) > 1:
+            raise RunFailed("crashed", f"expected one part at {target!r}, got several")
+
+
 def _check(spec: Spec) -> None:
     if len(spec.mounts) > MOUNTS_MAX:
         raise RunFailed("crashed", f"expected at most {MOUNTS_MAX} mounts, got {len(spec.mounts)}")
@@ -201,5 +291,5 @@ def _check(spec: Spec) -> None:
         is_in_home = target != spec.path and target.startswith(f"{HOME}/")
         if flaw := find_mount_obstacle(target.replace(HOME, "/home", 1) if is_in_home else target):
             raise RunFailed("crashed", flaw)
-        if (count := targets.count(target)) > 1:
-            raise RunFailed("crashed", f"expected one mount at {target!r}, got {count}")
+        if (number := targets.count(target)) > 1:
+            raise RunFailed("crashed", f"expected one mount at {target!r}, got {number}")

@@ -20,15 +20,17 @@ def chown_to_container(path: Path) -> None:
         os.chown(path, *owner, follow_symlinks=False)
 
 
-def prepare_mount_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -> None:
-    """Check the place of `mount` inside `outer`. Raises RunFailed and OSError.
+def prepare_mount_point(
+    target: str, is_of_folder: bool, outer: Mount, cleanup: ExitStack | None
+) -> None:
+    """Check the place of a mount at `target` inside `outer`. Raises RunFailed and OSError.
 
     Missing parts are created, and removed by `cleanup`. Without it, `outer` is never changed.
     """
-    names = PurePosixPath(mount.target).relative_to(outer.target).parts
+    names = PurePosixPath(target).relative_to(outer.target).parts
     for depth in range(1, len(names) + 1):
         path = outer.source.joinpath(*names[:depth])
-        is_folder = depth < len(names) or mount.source.is_dir()
+        is_folder = depth < len(names) or is_of_folder
         if cleanup is not None and not os.path.lexists(path):
             if is_folder:
                 path.mkdir()
@@ -40,9 +42,7 @@ def prepare_mount_point(mount: Mount, outer: Mount, cleanup: ExitStack | None) -
         actual = _describe_file_type(path)
         if actual != expected:
             location = "/".join((outer.target, *names[:depth]))
-            detail = (
-                f"cannot mount {mount.target!r}: expected {expected} at {location!r}, got {actual}"
-            )
+            detail = f"cannot mount {target!r}: expected {expected} at {location!r}, got {actual}"
             raise RunFailed("crashed", f"{detail}; move one of the two")
 
 

@@ -37,7 +37,7 @@ def _list_variables(spec: Spec) -> dict[str, str]:
     if spec.gpus:  # CUDA numbers only the devices that it can open
         variables[VISIBLE_DEVICES_VARIABLE] = ",".join(map(str, range(len(spec.gpus))))
     variables |= spec.variables
-    if spec.gpus and spec.image is not None:
+    if spec.gpus and not spec.has_host_system:
         for name in ("PATH", "LD_LIBRARY_PATH"):
             variables[name] = f"{variables.get(name, '')}:{GPU_FOLDER}".removeprefix(":")
     if spec.programs:

@@ -4,9 +4,11 @@ import os
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from econode.formats.commands.container_paths import is_system_path
+from node.containers.fuse import FuseServer
+from node.containers.trees import Tree
 from node.machine.priority import Priority
 from node.native.confinement import NOBODY
 from node.work.limits import Limits
@@ -22,6 +24,32 @@ class Mount(NamedTuple):
 
     source: Path
     target: str
+
+
+class ShownPart(NamedTuple):
+    """A hostile part of a buyer's system. Without a `source` on the disk, FUSE serves it."""
+
+    target: str
+    tree: Tree
+    source: Path | None
+
+
+class FileSupply(Protocol):
+    """Serves the parts without a source, in their order. `check` and `watch` raise RunFailed."""
+
+    server: FuseServer
+
+    def check(self) -> None: ...
+
+    async def watch(self) -> None: ...
+
+
+class BuyerSystem(NamedTuple):
+    """`links` are those in the root folder, each with its target. All of it may be hostile."""
+
+    parts: Sequence[ShownPart]
+    links: Mapping[str, str]
+    supply: FileSupply | None = None
 
 
 class Grants(NamedTuple):
@@ -60,6 +88,8 @@ class Spec:
     """A folder for /tmp and HOME, which is created at the start and removed at the end."""
     image: Path | None = None
     """A hostile tree that takes the place of the host's system. Nothing may change it meanwhile."""
+    system: BuyerSystem | None = None
+    """Takes that place likewise, unless there is an image."""
     mounts: Sequence[Mount] = ()
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
@@ -91,6 +121,14 @@ class Spec:
     subject: str = "the command"
     disk_setting: str = "disk_bytes"
     """The names that messages give the container's program, and its limit on disk space."""
+
+    @property
+    def has_host_system(self) -> bool:
+        return self.image is None and self.system is None
+
+    @property
+    def supply(self) -> FileSupply | None:
+        return self.system.supply if self.system else None
 
 
 def get_container_uid_gid() -> tuple[int, int] | None:

@@ -24,6 +24,7 @@ from econode.environments.description import (
 from econode.environments.program_packages import suggest_option
 from econode.errors import Error
 from econode.formats.commands.container_paths import find_mount_obstacle, is_within
+from econode.formats.commands.system_messages import System
 from econode.machine.environments import Lock
 from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
 from econode.project.target import Target
@@ -60,6 +61,14 @@ class PreparedEnvironment(NamedTuple):
                 SYSTEM_PATH, tools.variables["PATH"]
             )
         return PreparedEnvironment([*self.mounts, *tools.mounts], variables)
+
+    def move_into(self, system: System) -> "PreparedEnvironment":
+        """Use the PATH of a buyer's system, whose folders of programs need no aliases."""
+        search_path = os.fsdecode(system.search_path) or SYSTEM_PATH
+        path = self.variables.get("PATH", SYSTEM_PATH).replace(SYSTEM_PATH, search_path)
+        folders = search_path.split(":")
+        mounts = [mount for mount in self.mounts if mount.target not in folders]
+        return PreparedEnvironment(mounts, self.variables | {"PATH": path})
 
 
 class _Request(NamedTuple):
@@ -313,10 +322,9 @@ class Builder:
         )
         names = map_bytecode_names(lock, request.with_credentials)
         await self._compiler.request(root, root / site, names, python.executable)
-        mounts = [
-            Mount(root / "prefix", environment.prefix),
-            *pythons.list_mounts(python, root / "empty"),
-        ]
+        mounts = [Mount(root / "prefix", environment.prefix)]
+        if not environment.interpreter:
+            mounts += pythons.list_mounts(python, root / "empty")
         _add_aliases(mounts, root / "prefix/bin", environment, path)
         variables = {
             "PATH": f"{environment.prefix}/bin:{SYSTEM_PATH}",

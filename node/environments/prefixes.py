@@ -72,12 +72,14 @@ def write_editable(target: Path, description: Description) -> None:
 
 def write_virtualenv(root: Path, description: Description, python: Interpreter) -> None:
     """Complete the virtual environment at `root`, which has its packages and scripts."""
-    executable = get_container_path(python)
+    executable = Path(description.interpreter or get_container_path(python))
+    patch = description.patch if description.interpreter else python.patch
+    sees_system = "true" if description.sees_system_packages else "false"
     site = f"lib/python{python.python}/site-packages"
     packages = root / site
     (root / "pyvenv.cfg").write_text(
-        f"home = {executable.parent}\ninclude-system-site-packages = false\n"
-        f"version = {python.python}.{python.patch}\n"
+        f"home = {executable.parent}\ninclude-system-site-packages = {sees_system}\n"
+        f"version = {python.python}.{patch}\n"
     )
     (root / "bin/activate").unlink(missing_ok=True)
     (root / "bin/activate").write_text("deactivate() { :; }\n")  # it is active from the start

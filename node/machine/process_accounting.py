@@ -111,5 +111,11 @@ def list_open_unlinked(
     for number in os.listdir(f"{folder}/fd"):
         link = f"{folder}/fd/{number}"
         with suppress(*ignored):
-            if (status := os.stat(link)).st_nlink == 0:
+            try:
+                status = os.stat(link)
+            except PermissionError:  # a container's FUSE mount lets nobody outside read a status
+                if os.readlink(link).endswith(" (deleted)"):
+                    raise
+                continue
+            if status.st_nlink == 0:
                 yield link, status

@@ -161,6 +161,8 @@ def _finish(launch: Launch, checks: Checks, verdict: Verdict, report: Report) ->
         ending += f", {describe_cost(job)}"
     reporter = launch.make_reporter()
     display.print_status(f"{ending}; {reporter.describe_changes(report)}")
+    if exit_code:
+        launch.explain_system([witness.peer for witness in verdict.results])
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
     if exit_code is None:
         versions = checks.name_versions()

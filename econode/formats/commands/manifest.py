@@ -104,9 +104,9 @@ def encode_manifest(entries: Iterable[Entry]) -> bytes:
     return msgspec.msgpack.encode(ordered) if ordered else b""
 
 
-def decode_manifest(data: bytes) -> list[Entry]:
+def decode_manifest(data: bytes, has_folder_times: bool = False) -> list[Entry]:
     """Decode entries that are sorted, distinct, and lie below no file or link. Raises
-    InvalidSchema."""
+    InvalidSchema. Only a system's listing `has_folder_times`."""
     try:
         entries: list[Entry] = _DECODER.decode(data) if data else []
     except (msgspec.DecodeError, RecursionError) as error:
@@ -129,7 +129,7 @@ def decode_manifest(data: bytes) -> list[Entry]:
             checked_folder = folder
         if entry.kind in (Kind.FILE, Kind.LINK):
             leaves.add(entry.path)
-        elif entry != Entry(entry.path, entry.kind):
+        elif entry.content or entry.mode or (entry.modified_ns and not has_folder_times):
             raise InvalidSchema(f"{entry.path[:80]!r} is no file, but has a file's fields")
     return entries
 

@@ -35,6 +35,7 @@ from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
+from econode.formats.commands.system_messages import Reads, Stocked, System, SystemRequest
 from econode.formats.compression import compress_if_worthwhile, expand, read_plain_size
 from econode.problem import InvalidSchema
 
@@ -143,6 +144,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The words that precede `argv`, also that of a member. Both from revision 5 on."""
     idle_s: _Count = 0
     """If set, the run is a workspace: it only takes steps, and ends after so long without one."""
+    system: System | None = None
+    """The buyer's own system, which takes the place of the seller's. From revision 6 on."""
 
     @property
     def is_whole_job(self) -> bool:
@@ -296,7 +299,7 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether the command is queued, being prepared or frozen. No field but `phase` says so."""
+        """Whether the command is queued, being prepared, frozen or missing a file."""
         return bool(self.phase)
 
     def read_outcome(self) -> Outcome | None:
@@ -375,6 +378,8 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     linux: tuple[_Count, _Count] | None = None
     microarchitecture: Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_.]{0,32}\Z")] = ""
     """The kernel's version, and the processor by the name that conda's `__archspec` has."""
+    fuse_obstacle: _Text = ""
+    """Why a run must wait for the whole of its `system`, if it must. From revision 6 on."""
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
@@ -401,6 +406,7 @@ Request = (
     | Follow
     | StreamRequest
     | StepRequest
+    | SystemRequest
 )
 Response = (
     Lacking
@@ -416,6 +422,8 @@ Response = (
     | Following
     | Segment
     | StepProgress
+    | Reads
+    | Stocked
 )
 
 

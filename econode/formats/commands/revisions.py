@@ -2,20 +2,21 @@
 
 Only this module compares revisions. Release 0.4.0 has revision 0, and ignores later fields.
 Release 0.5.0 has revision 3; revisions 1 and 2 were steps of its development. Release 0.6.0 has
-revision 5, and revision 4 was such a step.
+revision 5, and revision 4 was such a step. Release 0.7.0 has revision 6.
 """
 
 from typing import Self
 
 import msgspec
 
-REVISION = 5
+REVISION = 6
 """The revision of this release."""
 _REVISION_OF_LASTING_PROJECTS = 1
 _REVISION_OF_TOOLS = 2
 _REVISION_OF_QUEUE = 3
 _REVISION_OF_CHAINS = 4
 _REVISION_OF_IMAGES = 5
+_REVISION_OF_SYSTEMS = 6
 
 
 class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
@@ -56,6 +57,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The seller obeys an order's `image` and `entry_point`. Since 0.6.0."""
     takes_steps: bool
     """The seller takes steps and signals, and obeys an order's `idle_s`. Since 0.6.0."""
+    runs_systems: bool
+    """The seller obeys an order's `system`, and takes its files. Since 0.7.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -77,6 +80,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             extends_path=revision >= _REVISION_OF_IMAGES,
             runs_images=revision >= _REVISION_OF_IMAGES,
             takes_steps=revision >= _REVISION_OF_IMAGES,
+            runs_systems=revision >= _REVISION_OF_SYSTEMS,
         )
 
 

@@ -24,6 +24,7 @@ from node.features.pooling.exec.step_orders import CommandSteps
 from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.sweeps import Sweeps
+from node.features.pooling.exec.system_serving import SystemServer
 from node.features.pooling.exec.verdicts import CommandVerdicts
 from node.features.pooling.exec.ware import CommandSales
 
@@ -34,6 +35,7 @@ FEATURE = Feature(
         CommandStorage,
         ContainerRights,
         StepServer,
+        SystemServer,
         CommandRunner,
         CommandSales,
         Followers,

@@ -31,6 +31,7 @@ from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage
 from node.features.pooling.exec.streams import Streams
+from node.features.pooling.exec.system_serving import SystemServer
 from node.features.pooling.exec.workspace import Workspace, list_variables
 from node.features.pooling.runs.attempt import Attempt, Stop
 from node.features.pooling.runs.hosted import HostedRun
@@ -63,6 +64,7 @@ class CommandRunner:
         self._storage = node.services[CommandStorage]
         self._store = node.services[RunStore]
         self._steps = node.services[StepServer]
+        self._systems = node.services[SystemServer]
         self.builder = Builder(node.executor, node.home.path, node.config)
         self._grants: dict[Attempt, Grants] = {}
         """The rights with which each run has begun."""
@@ -188,14 +190,21 @@ class CommandRunner:
             run.set_phase("it writes the folder")
             workspace = Workspace(self._storage, space, run, order)
             shared = await workspace.write_files()
-            async with workspace.lend_surroundings() as writable:
+            async with (
+                self._systems.lend(run, order.system) as system,
+                workspace.lend_surroundings() as writable,
+            ):
                 free_bytes = await self._storage.clear_for_outputs(space)
                 if not free_bytes:
                     raise OSError(0, "its disk, or the part of it for commands, is full")
                 await attempt.turn.wait_until_thawed()
-                spec = self._make_spec(sale, attempt, order, environment.add_tools(tools), shared)
+                prepared = environment.add_tools(tools)
+                if order.system is not None:
+                    prepared = prepared.move_into(order.system)
+                spec = self._make_spec(sale, attempt, order, prepared, shared)
                 disk_bytes = free_bytes // 2  # results are stored once more
-                spec = replace(spec, image=workspace.image, caches=writable, disk_bytes=disk_bytes)
+                spec = replace(spec, image=workspace.image, system=system)
+                spec = replace(spec, caches=writable, disk_bytes=disk_bytes)
                 self._stop_if_revoked(attempt)
                 await self._record_start(run, spec)
                 return await self._run_container(attempt, order, spec)
@@ -313,8 +322,11 @@ async def _describe_conditions(
 ) -> Conditions | None:
     if container.programs is None:
         return None
-    if spec.image is None:
+    if spec.has_host_system:
         programs = await _to_thread(container.programs.compute_digest)
+    elif order.system is not None:  # the included files have its listings
+        used = order.included, order.environment, order.tools
+        programs = hashlib.sha256(msgspec.msgpack.encode(used)).digest()
     else:
         programs = hashlib.sha256(order.included).digest()
     return Conditions(

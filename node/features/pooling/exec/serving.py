@@ -48,6 +48,7 @@ from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
+from econode.formats.commands.system_messages import Stock, SystemRequest
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
 from node.features.calls.calls.wares import Wares
@@ -57,6 +58,7 @@ from node.features.pooling.exec.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.running import CommandRunner
 from node.features.pooling.exec.step_serving import StepServer
 from node.features.pooling.exec.storage import CommandStorage, Space
+from node.features.pooling.exec.system_serving import SystemServer
 from node.features.pooling.exec.ware import CommandSales
 from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.pricing import Pricing
@@ -84,6 +86,7 @@ class CommandServer:
         self._sales = node.services[Sales]
         self._runner = node.services[CommandRunner]
         self._steps = node.services[StepServer]
+        self._systems = node.services[SystemServer]
         self._channel = node.services[Channel]
         self._channel.serve = self._serve
 
@@ -94,6 +97,8 @@ class CommandServer:
             request: Request = messages.decode(data, Request)
             if isinstance(request, Probe | Offer | Chunks):
                 response = await self._handle_upload(buyer, request)
+            elif isinstance(request, SystemRequest):
+                response = await self._handle_system_request(buyer, job, request)
             elif isinstance(request, Forget):
                 response = await self._forget(buyer, request)
             elif isinstance(request, Add | Withdraw | ListQueue | SetPause | Follow):
@@ -137,6 +142,16 @@ class CommandServer:
             await self._storage.ensure_free_bytes(space, needed_bytes)
             return lacking
 
+    async def _handle_system_request(
+        self, buyer: bytes, job: bytes, request: SystemRequest
+    ) -> Response:
+        """A command that has begun gets its files even while the owner takes no new ones."""
+        wares = self._node.services[Wares]
+        if isinstance(request, Stock) and isinstance(no := wares.find(messages.WARE, buyer), str):
+            return Refusal(no)
+        await self._channel.wait_for_send_capacity(buyer)
+        return await self._systems.handle(buyer, job, request)
+
     async def _forget(self, buyer: bytes, request: Forget) -> Done:
         if (space := self._storage.spaces.get(buyer)) is None:
             return Done()
@@ -163,6 +178,7 @@ class CommandServer:
             cuda=rights.cuda if grants.gpus else None,
             linux=target.linux,
             microarchitecture=target.microarchitecture,
+            fuse_obstacle=await self._systems.find_fuse_obstacle(),
         )
 
     async def _find_obstacle(self, probe: Probe) -> str:

@@ -29,6 +29,7 @@ from econode.formats.commands.messages import (
 )
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
+from econode.formats.commands.system_messages import LISTINGS_FOLDER
 from identity.errors import InvalidBytes
 from node.containers.spec import get_container_uid_gid
 from node.features.calls.calls.kept_results import RETENTION_MS, STORED_RETENTION_MS
@@ -42,6 +43,7 @@ from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
 from node.place import NodeContext
+from node.systems.store import SystemStore
 from protocols.runs.chains import lay_over
 
 COMMANDS_MAX = 2 * WAITING_MAX
@@ -49,6 +51,8 @@ COMMANDS_MAX = 2 * WAITING_MAX
 _RESERVE_BYTES = 1 << 30
 _SWEEP_SECONDS = 3_600.0
 _RECENT_SECONDS = 60.0
+_SYSTEM_KEPT_SECONDS = 30 * 86_400
+"""Longer than other cached files, since a system can take a home line an hour."""
 _IDLE_CHECKOUTS_MIN = 4
 _to_thread = trio.to_thread.run_sync
 
@@ -70,6 +74,9 @@ class Space:
         self.included: dict[bytes, Checkout] = {}
         """Read-only copies of included files, which commands share, by their manifests' recipes."""
         self.caches = HomeCaches(folder / "caches")
+        self.systems = SystemStore(folder / "systems-1", self.store.get)
+        self.stocking = trio.Lock()
+        self.supplying = trio.Lock()
         self.lock = trio.Lock()
         self.accepting = trio.Lock()
         self.offered: tuple[bytes, ...] = ()
@@ -97,6 +104,7 @@ class Space:
                 folders.remove(folder)
         folders.empty(self.folder / "shared")
         self.caches.load()
+        self.systems.load()
 
     def count_bytes(self) -> int:
         checkouts = [checkout for _, checkout in self.idle_checkouts]
@@ -104,7 +112,8 @@ class Space:
         checkouts += self.included.values()
         streams = self.commands.stream_bytes
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
-        return self.store.count_bytes() + self.caches.count_bytes() + copies + streams
+        stores = (self.store, self.caches, self.systems)
+        return sum(store.count_bytes() for store in stores) + copies + streams
 
     def read_manifest(self, recipe: bytes) -> list[Entry]:
         """Blocks. Raises OSError or InvalidBytes."""
@@ -234,7 +243,24 @@ class Space:
         needed = self._list_needed().union(
             *(x.record.list_inputs() for x in self.commands.values())
         )
+        await _to_thread(
+            self._evict_systems, inf, {x.record.included for x in self.commands.values()}
+        )
         return await _to_thread(self.store.evict, inf, needed)
+
+    async def evict_systems(self, unused_s: float) -> None:
+        """Delete the buyer's systems that no command has used for `unused_s`, or still needs."""
+        included = {x.record.included for x in self.commands.values() if x.record.outcome is None}
+        await _to_thread(self._evict_systems, time.time() - unused_s, included)
+
+    def _evict_systems(self, used_before_s: float, included: set[bytes]) -> None:
+        needed = set[bytes]()
+        for recipe in included if self.systems.count_bytes() else ():
+            with suppress(OSError, InvalidBytes):  # such a command cannot start anyway
+                entries = self.store.read_manifest(recipe)
+                listings = (x for x in entries if x.path.startswith(LISTINGS_FOLDER + b"/"))
+                needed.update(make_key(entry.recipe) for entry in listings)
+        self.systems.evict(used_before_s, needed)
 
     async def trim_checkouts(self, count_max: int) -> None:
         while len(self.idle_checkouts) > count_max:
@@ -301,6 +327,8 @@ class CommandStorage:
                     await space.drop_commands(fetched_too=False)
                     if time.time() > space.last_used_at + _SWEEP_SECONDS / 2:
                         await self._evict(space, RETENTION_MS / 1_000)
+                        with suppress(OSError):  # the next command reports it
+                            await space.evict_systems(_SYSTEM_KEPT_SECONDS)
         finally:
             for space in self.spaces.values():
                 space.store.close()
@@ -337,7 +365,7 @@ class CommandStorage:
 
     async def clear_for_outputs(self, space: Space) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
-        cached = sum(other.count_bytes() for other in self.spaces.values())
+        cached = sum(x.count_bytes() - x.systems.count_bytes() for x in self.spaces.values())
         if (
             self.count_free_bytes(space) < cached
             and time.time() > self._last_cleared_at + _RECENT_SECONDS
@@ -364,6 +392,9 @@ class CommandStorage:
             await self._evict_until(space, size)
             if size > self.count_free_bytes(space):
                 await space.caches.evict(0)
+            for other in sorted(self.spaces.values(), key=lambda x: x.last_used_at):
+                if size > self.count_free_bytes(space):  # last, since a system is slow to send
+                    await other.evict_systems(_SWEEP_SECONDS)
         if size > (free_bytes := self.count_free_bytes(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"

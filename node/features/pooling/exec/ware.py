@@ -243,6 +243,8 @@ def _check_order(order: Order) -> None:
         raise InvalidSchema("the command has no id")
     if NO_BID < order.bid < RESERVE:
         raise InvalidSchema(f"expected a bid of at least {RESERVE}, got {order.bid}")
+    if order.image and order.system:
+        raise InvalidSchema("expected an image or a system, got both")
     for recipe in (*order.manifests, order.included):
         manifest.check_size(recipe)
 

@@ -118,6 +118,14 @@ _Image = Annotated[
         help="Run in this image: one of Docker or Podman, an OCI layout or an archive.",
     ),
 ]
+_System = Annotated[
+    bool | None,
+    typer.Option(
+        "--system/--no-system",
+        help="Run in a copy of this machine's system, or in the partner's. [ask once]",
+        show_default=False,
+    ),
+]
 _Each = Annotated[
     str | None,
     typer.Option(
@@ -126,6 +134,17 @@ _Each = Annotated[
         " placeholders are {}, {.}, {/}, {//}, {/.} and {#}.",
     ),
 ]
+
+
+def _check_system_options(
+    image: str | None, system: bool | None, has_tools: bool, forget: bool
+) -> None:
+    if image == "":
+        raise typer.BadParameter("expected an image's name or path, got none", param_hint="--image")
+    if image and (has_tools or forget):
+        raise typer.BadParameter("--image has its own programs: leave out --with and --forget")
+    if system and (image or forget):
+        raise typer.BadParameter("--system runs in your own system: leave out --image and --forget")
 
 
 def _exec(
@@ -145,6 +164,7 @@ def _exec(
     ports: _Ports = None,
     env: _Env = None,
     tools: _With = None,
+    system: _System = None,
     image: _Image = None,
     budget: _Budget = None,
     root: _Root = None,
@@ -211,10 +231,7 @@ def _exec(
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
     if not (command[0] if command else forget or (image and each is None)):
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
-    if image == "":
-        raise typer.BadParameter("expected an image's name or path, got none", param_hint="--image")
-    if image and (tools or forget):
-        raise typer.BadParameter("--image has its own programs: leave out --with and --forget")
+    _check_system_options(image, system, bool(tools), forget)
     if each is None and all_inputs:
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and columns:
@@ -263,6 +280,7 @@ def _exec(
         is_confirmed=yes,
         tools=tools or [],
         image=image or "",
+        system=system,
     )
     if dry_run:
         from node.features.pooling.exec.commands.dry_run import print_dry_run

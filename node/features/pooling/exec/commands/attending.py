@@ -85,6 +85,7 @@ class Attendance:
         """The number of places that are being opened."""
         self.done = len(sweep.items) - len(sweep.list_unfinished())
         self.failed = 0
+        self.failing_sellers: set[str] = set()
         self.runs_by_location = Counter[str]()
         self.report = Report()
         self.fatal_error: BaseException | None = None
@@ -233,6 +234,7 @@ class Attendance:
             if failure:
                 item.failure = f"{failure}, {place.location}"
                 self.failed += 1
+                self.failing_sellers.update(filter(None, [place.peer]))
             else:
                 item.has_succeeded = True
                 self.done += 1

@@ -1,11 +1,14 @@
 """Implements `econode exec --dry-run`."""
 
 import os
+import sys
 from contextlib import closing
+from functools import partial
 
 import typer
 
 from econode.exec.asking import describe_files
+from econode.exec.display import Display
 from econode.exec.options import Options
 from econode.exec.paths import PathNames
 from econode.folders.consent import Consent
@@ -34,6 +37,10 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     ]
     if options.image:
         lines.append(f"asks   the image {options.image}: it needs your yes, or --yes")
+    elif options.system is not False and sys.platform == "linux":
+        from econode.exec.system.previewing import preview_system
+
+        lines += preview_system(options, consent, Display(partial(typer.echo, err=True)))
     files = sum(entry.kind is Kind.FILE for entry in entries.values())
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_files(files, size)} would go"])))
     return 0

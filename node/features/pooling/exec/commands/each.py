@@ -156,6 +156,7 @@ class EachRunner:
         failed = self._sweep.list_unfinished()
         for item in failed:
             self._display.report_failed_input(item.text, item.failure)
+        self._launch.explain_system(self._attendance.failing_sellers)
         if self._scout.sampler is not None:
             self._scout.sampler.print_summary()
         line = f"{self._attendance.done} of {len(self._sweep.items)} done"

@@ -25,7 +25,7 @@ from econode.exec.verifying.witnesses import SharedInput, Task, make_output
 from econode.folders.chunking import batch_keys
 from econode.folders.delivery import Delivery
 from econode.folders.placing import UMASK, Report
-from econode.formats.commands.container_paths import HOME, is_system_path
+from econode.formats.commands.container_paths import HOME, is_system_path, is_within
 from econode.formats.commands.messages import STDERR, STDOUT, Outcome
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.pool.termination import start_thread
@@ -63,6 +63,7 @@ class OwnWitness:
         self._task = task
         self._container: Container | None = None
         self._prefixes = self._list_prefixes()
+        self._system = next(iter(launch.checker.system.uses.values()), None)
         if obstacle := self._find_lack() or _find_obstacle():
             raise Problem("unchecked", f"this machine cannot check it: {obstacle}")
 
@@ -91,7 +92,7 @@ class OwnWitness:
         is_found = has_program(program) or any(
             Path(x, "bin", program).exists() for x in self._prefixes
         )
-        return "" if is_found or "/" in program else f"it lacks {program}"
+        return "" if is_found or "/" in program or self._system else f"it lacks {program}"
 
     def cancel(self) -> None:
         if self._container is not None:
@@ -135,9 +136,15 @@ class OwnWitness:
             there = os.fsdecode(target)
             there = HOME + there[1:] if there.startswith("~/") else there
             mounts.append(Mount(Path(os.fsdecode(b"/" + path)), there))
-        search_path = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), SYSTEM_PATH])
+        variables = {"PATH": SYSTEM_PATH, "HF_HUB_OFFLINE": "1"}
+        if self._system is not None:  # the other run has these installations, too
+            parts = self._system.installations
+            variables |= self._launch.checker.system.installations.list_variables(parts)
+            taken = [mount.target for mount in mounts]
+            pairs = ((os.fsdecode(x.top), os.fsdecode(y)) for x in parts for y in x.targets)
+            mounts += [Mount(Path(top), y) for top, y in pairs if not is_within(y, *taken)]
+        variables["PATH"] = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), variables["PATH"]])
         zone, _ = including.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
-        variables = {"PATH": search_path, "HF_HUB_OFFLINE": "1"}
         variables |= including.list_cache_variables(shipment) | dict(self._task.variables)
         limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(

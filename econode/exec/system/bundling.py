@@ -1,0 +1,148 @@
+"""Lists the user's system for a job, and takes it to the sellers for which it is agreed."""
+
+import os
+import threading
+import time
+from collections.abc import Callable, Iterator
+from functools import partial
+
+from econode.exec.display import Meter
+from econode.exec.environment import Environment
+from econode.exec.link import Seller
+from econode.exec.open_job import OpenJob
+from econode.exec.system.choosing import SystemChooser, SystemUse
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.system_messages import (
+    LISTINGS_FOLDER,
+    SYSTEM_PARTS_MAX,
+    System,
+    SystemPart,
+)
+from econode.problem import Problem
+from econode.project.ignoring import IGNORE_FILE
+from econode.system.listings import PartCache, Summary
+from econode.system.parts import Part, list_base_parts, list_root_links
+from econode.system.reading import ListedPart
+
+_EARLY_CHECK_SECONDS = 5.0
+"""An early check is repeated if the command has since waited longer, for a user or another job."""
+
+
+class SystemBundle:
+    """Methods raise Problem or OSError.
+
+    Each part is listed once for a job, so all of its sellers get the same version.
+    """
+
+    def __init__(self, job: OpenJob, chooser: SystemChooser) -> None:
+        self._display = job.link.display
+        self._chooser = chooser
+        self._caches = {part: PartCache(part) for part in list_base_parts()}
+        self._listed: dict[Part, ListedPart] = {}
+        self._parts_by_seller: dict[str, list[ListedPart]] = {}
+        self._stops: dict[str, threading.Event] = {}
+        self._checked_s = time.monotonic()
+        for cache in self._caches.values():  # this goes on while the bids and probes travel
+            cache.begin_check()
+
+    def close(self) -> None:
+        self.stop_supplying()
+        for cache in self._caches.values():
+            cache.end_check()
+
+    def stop_supplying(self) -> None:
+        """From now on, no seller gets a further file until `send` is called for it."""
+        while self._stops:
+            self._stops.popitem()[1].set()
+
+    def add_to(self, environment: Environment, use: SystemUse) -> None:
+        assert not use.list_open()
+        self._name_new_installations(use)
+        wanted = [*list_base_parts(), *use.installations]
+        self._list(wanted)
+        listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
+        self._parts_by_seller[use.bid.peer] = listed
+        environment.entries[LISTINGS_FOLDER] = Entry(LISTINGS_FOLDER, Kind.FOLDER)
+        parts = []
+        for number, each in enumerate(listed):
+            path = b"%b/%d" % (LISTINGS_FOLDER, number)
+            environment.entries[path] = Entry(path, Kind.FILE, each.summary.recipe, 0o644)
+            environment.locations[path] = bytes(each.cache.locate(each.summary))
+            parts += [SystemPart(x, each.summary.recipe) for x in each.cache.part.targets]
+        if len(parts) > SYSTEM_PARTS_MAX:
+            detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
+            raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
+        variables = self._chooser.installations.list_variables(use.installations)
+        search_path = os.fsencode(variables.pop("PATH"))
+        is_attended = not use.whole_copy_reason
+        environment.system = System(tuple(parts), list_root_links(), search_path, is_attended)
+        environment.variables = variables | environment.variables
+
+    def _name_new_installations(self, use: SystemUse) -> None:
+        if new := list(self._chooser.list_new_installations(use)):
+            from econode.exec.system.offering import name_few
+
+            self._display.print_status_once(
+                f"newly installed, and not sent to {use.name}: {name_few(new)}. `econode exec"
+                " --system` agrees"
+            )
+
+    def _list(self, parts: list[Part]) -> None:
+        if time.monotonic() > self._checked_s + _EARLY_CHECK_SECONDS:
+            for cache in self._caches.values():
+                cache.end_check()
+        changed = []
+        for part in reversed(parts):  # the early check of /usr gets the most time
+            if part not in self._listed:
+                cache = self._caches.setdefault(part, PartCache(part))
+                if summary := cache.find_current():
+                    self._listed[part] = ListedPart(cache, summary)
+                else:
+                    changed.append(cache)
+        if changed:
+            self._renew(changed)
+
+    def _renew(self, caches: list[PartCache]) -> None:
+        from econode.system.packages import Packages  # slow to import
+
+        packages = Packages()
+        for cache in caches:
+            make_meter = partial(self._make_meter, os.fsdecode(cache.part.top))
+            self._listed[cache.part] = ListedPart(cache, cache.renew(packages, make_meter))
+        if line := _describe_withheld({x.part: self._listed[x.part].summary for x in caches}):
+            self._display.print_status(line)
+
+    def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
+        return Meter(self._display, f"listing {top}, once:", total).add
+
+    def send(self, seller: Seller, use: SystemUse) -> None:
+        """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
+        from econode.exec.system import sending
+
+        parts = self._parts_by_seller[seller.peer]
+        if use.whole_copy_reason:
+            sending.send_whole_copy(seller, parts, use, self._display)
+        elif seller.peer not in self._stops:
+            self._stops[seller.peer] = sending.Supplier(seller, parts, self._display).start()
+
+    def explain_failure(self, output: bytes) -> Iterator[str]:
+        """Name the files of the system that have stayed here, if a failed command may need one."""
+        from econode.exec.system.offering import list_staying, name_few
+
+        summaries = {part: listed.summary for part, listed in self._listed.items()}
+        staying = list_staying(summaries, "edited") + list_staying(summaries, "withheld")
+        if named := [path for path in staying if os.path.basename(path) in output]:
+            yield (
+                "the output names files of your system that stayed here, as edited settings or"
+                f" supposed secrets: {name_few(named)}. To send one, put !NAME into a file"
+                f" {IGNORE_FILE} beside it"
+            )
+
+
+def _describe_withheld(summaries: dict[Part, Summary]) -> str:
+    from econode.exec.system.offering import list_staying, name_few
+
+    paths = [x for x in list_staying(summaries, "withheld") if not x.endswith(b".pyc")]
+    if not paths:
+        return ""
+    return f"these files of your system stay here, as supposed secrets: {name_few(paths)}"

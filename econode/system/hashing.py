@@ -1,0 +1,125 @@
+"""Hashes and searches the files of a part. An index spares those that have not changed."""
+
+import os
+import time
+from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp
+from econode.folders.project import SECRET_SEARCH_BYTES, is_settled
+from econode.formats.commands.manifest import Entry, Kind, make_key
+from econode.formats.commands.system_messages import BLOCK_BYTES
+from econode.machine.machine_size import count_cores
+from econode.problem import Problem
+from econode.project.environment_secrets import Secrets
+from econode.system.listings import MakeMeter
+from econode.system.packages import Packages
+from econode.system.parts import Part, PartKind
+from econode.system.screening import holds_secret, is_forced
+from econode.system.walking import Walk
+
+_THREADS_MAX = 4
+_FILES_PER_TASK = 64
+
+
+class _Indexed(msgspec.Struct, array_like=True, gc=False):
+    stamp: Stamp
+    recipe: bytes
+    has_secret: bool
+
+
+def _load(path: Path) -> dict[bytes, _Indexed]:
+    with suppress(FileNotFoundError, msgspec.DecodeError):  # all files are then read again
+        return msgspec.msgpack.decode(path.read_bytes(), type=dict[bytes, _Indexed])
+    return {}
+
+
+def forget_file(index: Path, path: bytes) -> bytes:
+    """An index's content without one file."""
+    return msgspec.msgpack.encode({x: known for x, known in _load(index).items() if x != path})
+
+
+class FileIndex:
+    """Methods raise Problem or OSError."""
+
+    def __init__(self, part: Part, packages: Packages, stored: Path) -> None:
+        self._part = part
+        self._packages = packages
+        self._known = _load(stored)
+        self._unsettled: set[bytes] = set()
+        self._secrets = Secrets(os.environ)
+
+    def encode(self) -> bytes:
+        kept = {path: x for path, x in self._known.items() if path not in self._unsettled}
+        return msgspec.msgpack.encode(kept)
+
+    def list_files(self, walk: Walk, make_meter: MakeMeter) -> tuple[list[Entry], list[bytes]]:
+        """The entries of the files that may go, and the paths of the supposed secrets."""
+        self._known = {
+            path: known
+            for path, known in self._known.items()
+            if path in walk.files and known.stamp == make_stamp(walk.files[path])
+        }
+        self._read_all(walk, [path for path in walk.files if path not in self._known], make_meter)
+        entries = []
+        withheld = []
+        for path, status in walk.files.items():
+            known = self._known[path]
+            if known.has_secret and not is_forced(self._part.top + b"/" + path):
+                withheld.append(path)
+                continue
+            modified_ns = max(0, status.st_mtime_ns)
+            entries.append(
+                Entry(path, Kind.FILE, known.recipe, status.st_mode & 0o777, modified_ns)
+            )
+        return entries, sorted(withheld)
+
+    def _read_all(self, walk: Walk, paths: list[bytes], make_meter: MakeMeter) -> None:
+        if not paths:
+            return
+        on_read: Callable[[int], None] = make_meter(sum(walk.files[x].st_size for x in paths))
+        searched = {path for path in paths if self._needs_search(self._part.top + b"/" + path)}
+
+        def read_group(start: int) -> int:
+            group = paths[start : start + _FILES_PER_TASK]
+            for path in group:
+                self._known[path] = self._read(path, walk.files[path], path in searched)
+            return sum(walk.files[path].st_size for path in group)
+
+        threads = ThreadPoolExecutor(min(count_cores(), _THREADS_MAX))
+        try:
+            for size in threads.map(read_group, range(0, len(paths), _FILES_PER_TASK)):
+                on_read(size)
+        finally:
+            threads.shutdown(cancel_futures=True)
+
+    def _needs_search(self, location: bytes) -> bool:
+        if self._part.kind is PartKind.SETTINGS:
+            return not self._packages.has_setting(location)
+        return self._part.kind is not PartKind.PACKAGED or not self._packages.owns(location)
+
+    def _read(self, path: bytes, status: os.stat_result, is_searched: bool) -> _Indexed:
+        location = self._part.top + b"/" + path
+        if not is_settled(path, status, time.time_ns()):
+            self._unsettled.add(path)
+        keys = []
+        head = b""
+        with suppress(FileNotFoundError), open(os.open(location, READ_FLAGS), "rb") as file:
+            while block := file.read(BLOCK_BYTES):
+                keys.append(make_key(block))
+                if is_searched and len(head) < SECRET_SEARCH_BYTES:
+                    head += block
+            # Only this file, with this content, was admitted.
+            if make_stamp(os.fstat(file.fileno())) == make_stamp(status):
+                has_secret = is_searched and holds_secret(location, head, self._secrets)
+                return _Indexed(make_stamp(status), b"".join(keys), has_secret)
+        raise Problem(
+            "file-changed",
+            "your system has changed while it was listed",
+            where=os.fsdecode(location),
+            remedy="let any installation finish, and run the command again",
+        )

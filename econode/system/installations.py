@@ -1,0 +1,177 @@
+"""Finds the programs on the PATH that no package manager has installed, and their own folders."""
+
+import os
+import re
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
+
+from econode.folders.scope import holds_home, is_within
+from econode.formats.commands.container_paths import find_mount_obstacle, is_system_path
+from econode.project.filtering import is_environment
+from econode.system.parts import LOCAL, Part, PartKind
+
+_PATH_VARIABLES = (
+    *("LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "PKG_CONFIG_PATH", "CMAKE_PREFIX_PATH"),
+    *("JAVA_HOME", "CUDA_HOME", "GOROOT", "RUSTUP_HOME"),
+)
+_UNUSABLE = re.compile(rb"^/(snap|nix|gnu|run|mnt/[a-z]|var/lib/(flatpak|snapd))/|/shims/")
+"""Programs there need a service, a store, Windows or a version manager's private state."""
+_NODE_PACKAGE = re.compile(rb".*?/node_modules/(@[^/]+/)?[^/]+")
+_SHARED_IN_HOME = re.compile(
+    rb"\.[^/]+|\.local/(share|lib|opt|state)|Desktop|Documents|Downloads|bin|opt|src"
+)
+_APPLICATION_IN_HOME = re.compile(rb"\.local/(share|lib|opt)/[^/]+")
+_SIGNS_OF_PREFIX = (b"lib", b"lib64", b"libexec", b"share")
+
+
+def is_program(location: bytes) -> bool:
+    """Whether a file is an executable binary of Linux, or a script."""
+    if not (os.path.isfile(location) and os.access(location, os.R_OK | os.X_OK)):
+        return False
+    with open(location, "rb") as file:
+        return file.read(4).startswith((b"\x7fELF", b"#!"))
+
+
+def _is_system(path: bytes) -> bool:
+    return is_system_path(os.fsdecode(path))
+
+
+def _list_paths(value: str) -> list[bytes]:
+    return [os.path.normpath(x) for x in os.fsencode(value).split(b":") if x.startswith(b"/")]
+
+
+class Installations:
+    """The installations that a command with these `variables` finds. `project` is never one."""
+
+    def __init__(self, variables: Mapping[str, str], project: bytes) -> None:
+        self._variables = dict(variables)
+        self._project = project
+        self._home = os.path.realpath(os.path.expanduser(b"~"))
+        self._found: dict[bytes, Part] = {}
+        if any(files for _, _, files in os.walk(LOCAL)):
+            self._add(LOCAL, PartKind.INSTALLATION)
+        for folder in dict.fromkeys(_list_paths(variables.get("PATH", ""))):
+            with suppress(OSError):  # a shell passes over such a folder, too
+                self._add_search_folder(folder)
+
+    def list_parts(self) -> list[Part]:
+        """The outermost ones. A shared folder of programs gets mount points for those within it."""
+        found = self._found
+        whole = [top for top in found if found[top].kind is PartKind.INSTALLATION]
+        tops = [x for x in sorted(found) if not is_within(os.path.dirname(x), *whole)]
+        return [found[top]._replace(mount_points=_list_inner(top, tops)) for top in tops]
+
+    def add_program(self, path: bytes) -> None:
+        """Add the own folder of a program, which may be a link into it."""
+        real = os.path.realpath(path)
+        if _is_system(real):
+            return
+        # A link may lead through another name of the folder, such as /opt/node for /opt/node-20.
+        linked = os.readlink(path) if os.path.islink(path) else path
+        for name in (real, os.path.normpath(os.path.join(os.path.dirname(path), linked))):
+            if os.path.islink(name) or _is_system(name):
+                continue
+            if package := _NODE_PACKAGE.match(name):
+                self._add(package[0], PartKind.INSTALLATION)
+            else:
+                self._add(*self._find_own_folder(os.path.dirname(name)))
+
+    def _add_search_folder(self, folder: bytes) -> None:
+        if _is_system(folder) and not is_within(folder, LOCAL):
+            return
+        parent = os.path.dirname(folder)
+        is_version_manager = os.path.isdir(parent + b"/shims") and parent != self._home
+        if not self._may_go(folder) or is_environment(parent) or is_version_manager:
+            return
+        paths = (folder + b"/" + name for name in os.listdir(folder))
+        programs = [x for x in paths if is_program(x) and not _is_of_environment(x)]
+        if programs and not _is_system(os.path.realpath(folder)):
+            self._add(*self._find_own_folder(folder))
+        for link in filter(os.path.islink, programs):
+            self.add_program(link)
+        if folder + b"/rustup" in programs:  # its cargo and rustc only start those of a toolchain
+            home = self._variables.setdefault("RUSTUP_HOME", os.path.expanduser("~/.rustup"))
+            if os.path.isdir(f"{home}/toolchains"):
+                self._add(os.path.abspath(os.fsencode(home)), PartKind.INSTALLATION)
+
+    def _find_own_folder(self, folder: bytes) -> tuple[bytes, PartKind]:
+        """The folder that the programs in `folder` need. In doubt, only they themselves go."""
+        parent, name = os.path.split(folder)
+        if name in (b"bin", b"sbin", b"libexec"):
+            has_sign = any(os.path.isdir(parent + b"/" + sign) for sign in _SIGNS_OF_PREFIX)
+            if (has_sign or self._is_application(parent)) and not self._is_shared(parent):
+                return parent, PartKind.INSTALLATION
+        elif self._is_application(folder) and not self._is_shared(folder):
+            return folder, PartKind.INSTALLATION
+        return folder, PartKind.PROGRAMS
+
+    def _is_application(self, folder: bytes) -> bool:
+        """Whether a folder lies where, by convention, each program has one of its own."""
+        in_home = os.path.relpath(os.path.realpath(folder), self._home)
+        return folder.startswith(b"/opt/") or bool(_APPLICATION_IN_HOME.fullmatch(in_home))
+
+    def _is_shared(self, folder: bytes) -> bool:
+        """Whether a folder may hold more than one program's files."""
+        real = os.path.realpath(folder)
+        if real.count(b"/") == 1 or holds_home(real) or os.path.exists(real + b"/.git"):
+            return True
+        in_home = os.path.relpath(real, self._home)
+        return is_within(self._project, real) or bool(_SHARED_IN_HOME.fullmatch(in_home))
+
+    def _may_go(self, folder: bytes) -> bool:
+        return not (_UNUSABLE.search(folder + b"/") or is_within(folder, self._project))
+
+    def _add(self, folder: bytes, kind: PartKind) -> None:
+        real = os.path.realpath(folder)
+        if not (self._may_go(folder) and self._may_go(real) and _can_mount(real)):
+            return
+        if holds_home(real) or is_environment(real) or is_environment(os.path.dirname(real)):
+            return
+        if is_within(self._project, real) and real != LOCAL:
+            return
+        known = self._found.get(real, Part(real, kind))
+        if kind is PartKind.INSTALLATION:
+            known = known._replace(kind=kind)
+        if folder not in known.targets and _can_mount(folder) and folder != LOCAL:
+            known = known._replace(aliases=(*known.aliases, folder))
+        self._found[real] = known
+
+    def list_variables(self, parts: Sequence[Part]) -> dict[str, str]:
+        """PATH and similar variables, with only those folders that a container will have."""
+        targets = [target for part in parts for target in part.targets]
+        variables = {}
+        for name in ("PATH", *_PATH_VARIABLES):
+            paths = _list_paths(self._variables.get(name, ""))
+            paths += [b"/usr/bin", b"/bin"] if name == "PATH" else []
+            kept = dict.fromkeys(filter(None, (_locate(path, targets) for path in paths)))
+            if kept:
+                variables[name] = os.fsdecode(b":".join(kept))
+        return variables
+
+
+def is_covered(path: bytes, parts: Iterable[Part]) -> bool:
+    """Whether a container with the base system and these installations has a program."""
+    targets = [target for part in parts for target in part.targets]
+    return bool(_locate(os.path.dirname(path), targets) and _has(os.path.realpath(path), targets))
+
+
+def _has(path: bytes, targets: Sequence[bytes]) -> bool:
+    return is_within(path, *targets) or (_is_system(path) and not is_within(path, LOCAL))
+
+
+def _locate(folder: bytes, targets: Sequence[bytes]) -> bytes:
+    """The path at which a container has a folder; empty if it lacks it."""
+    return next((x for x in (folder, os.path.realpath(folder)) if _has(x, targets)), b"")
+
+
+def _can_mount(folder: bytes) -> bool:
+    return folder == LOCAL or not find_mount_obstacle(os.fsdecode(folder))
+
+
+def _is_of_environment(program: bytes) -> bool:
+    """Whether a link leads into a Python environment, such as one of pipx. Those are rebuilt."""
+    return is_environment(os.path.dirname(os.path.dirname(os.path.realpath(program))))
+
+
+def _list_inner(top: bytes, tops: Iterable[bytes]) -> tuple[bytes, ...]:
+    return tuple(other[len(top) + 1 :] + b"/" for other in tops if other.startswith(top + b"/"))

@@ -1,0 +1,194 @@
+"""Lists the parts of this machine's system, and keeps the listings in the user's cache.
+
+A part's folder there has its `summary`, which names a listing and a plan for `stamps`, and its
+`index`, which spares reading the files that have not changed.
+"""
+
+import fcntl
+import hashlib
+import marshal
+import os
+import subprocess
+import sys
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager, suppress
+from functools import cache
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import ENTRIES_MAX, MANIFEST_BYTES_MAX, encode_manifest
+from econode.machine.cache_folder import find_cache
+from econode.machine.machine_size import count_cores
+from econode.problem import Problem
+from econode.system import stamps
+from econode.system.parts import Part
+
+if TYPE_CHECKING:
+    from econode.system.packages import Packages
+
+_FORMAT = 1
+_FILES_PER_PROCESS = 10_000
+_PROCESSES_MAX = 4
+_KEPT_SECONDS = 7 * 86_400
+MakeMeter = Callable[[int], Callable[[int], None]]
+
+
+class Summary(msgspec.Struct, frozen=True):
+    """What a part holds. The paths in `edited` and `withheld` stay at home; both are relative.
+
+    `recipe` is that of the listing; empty if the part was only measured.
+    """
+
+    files: int
+    size: int
+    edited: list[bytes]
+    withheld: list[bytes] = []
+    recipe: bytes = b""
+    plan: str = ""
+
+
+@cache
+def _identify_rules() -> str:
+    """A digest of the code that decides what is listed. A later release may be stricter."""
+    package = Path(__file__).parent
+    searches = ("secret_files.py", "environment_secrets.py", "filtering.py", "file_kinds.py")
+    paths = [*sorted(package.glob("*.py")), *(package.parent / "project" / x for x in searches)]
+    return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
+
+
+class PartCache:
+    """One part's listing. Methods raise Problem or OSError."""
+
+    def __init__(self, part: Part) -> None:
+        self.part = part
+        key = ascii((_FORMAT, _identify_rules(), part._replace(aliases=())))
+        self._folder = find_cache() / "system" / hashlib.sha256(key.encode()).hexdigest()[:24]
+        self._index = self._folder / "index"
+        self._check: tuple[Summary, list[subprocess.Popen[bytes]]] | None = None
+
+    def locate(self, summary: Summary) -> Path:
+        """The file of a listing. It stays for a week after its last use."""
+        return self._folder / f"{hashlib.sha256(summary.recipe).hexdigest()[:24]}.listing"
+
+    def begin_check(self) -> None:
+        """Let other processes see whether a large part has changed, for the next `find_current`."""
+        self.end_check()
+        if (summary := self._read_summary()) is None or summary.files < _FILES_PER_PROCESS:
+            return
+        count = min(summary.files // _FILES_PER_PROCESS, count_cores(), _PROCESSES_MAX)
+        script = [sys.executable, "-IS", stamps.__file__, str(self._folder / summary.plan)]
+        commands = ([*script, str(share), str(count)] for share in range(count))
+        null = subprocess.DEVNULL
+        self._check = summary, [subprocess.Popen(x, stdin=null, stdout=null) for x in commands]
+
+    def end_check(self) -> None:
+        for process in self._check[1] if self._check else ():
+            process.kill()
+            process.wait()
+        self._check = None
+
+    def find_current(self) -> Summary | None:
+        """The stored summary, if no file has changed since."""
+        if self._check is None:
+            self.begin_check()
+        if self._check is not None:
+            summary, processes = self._check
+            is_current = not any(process.wait() for process in processes)
+            self.end_check()
+            return summary if is_current else None
+        stored = self._read_summary()
+        return stored if stored and stamps.is_unchanged(str(self._folder / stored.plan)) else None
+
+    def _read_summary(self) -> Summary | None:
+        with suppress(FileNotFoundError, msgspec.DecodeError):
+            summary = msgspec.msgpack.decode((self._folder / "summary").read_bytes(), type=Summary)
+            for path in (self.locate(summary), self._folder):
+                os.utime(path)
+            return summary
+        return None
+
+    def measure(self, packages: "Packages") -> Summary:
+        """The part's size, without reading its files."""
+        from econode.system.walking import walk_part  # slow to import
+
+        if summary := self.find_current():
+            return summary
+        walk = walk_part(self.part, packages)
+        return Summary(len(walk.files), sum(x.st_size for x in walk.files.values()), walk.edited)
+
+    def renew(self, packages: "Packages", make_meter: MakeMeter) -> Summary:
+        """List the part. Only new and changed files are read."""
+        from econode.system.hashing import FileIndex  # slow to import
+        from econode.system.walking import walk_part
+
+        with self._lock():
+            walk = walk_part(self.part, packages)
+            self._refuse_above(len(walk.files) + len(walk.entries), ENTRIES_MAX, "files")
+            index = FileIndex(self.part, packages, self._index)
+            files, withheld = index.list_files(walk, make_meter)
+            listing = encode_manifest([*walk.entries.values(), *files])
+            self._refuse_above(len(listing), MANIFEST_BYTES_MAX, "bytes in its listing")
+            size = sum(walk.files[entry.path].st_size for entry in files)
+            recipe, _ = cut_bytes(listing)
+            plan = f"{os.urandom(8).hex()}.plan"
+            summary = Summary(len(files), size, walk.edited, walk.secret + withheld, recipe, plan)
+            self._remove(self._folder.glob("*.plan"), unused_s=-1)
+            _replace(self._index, index.encode())
+            _replace(self.locate(summary), listing)
+            if walk.is_settled:
+                _replace(self._folder / plan, marshal.dumps(walk.plan))
+            _replace(self._folder / "summary", msgspec.msgpack.encode(summary))
+            self._remove_old()
+        return summary
+
+    def distrust(self, path: bytes) -> None:
+        """Have the next run read a file again, which has changed and may have kept its stamp."""
+        from econode.system.hashing import forget_file
+
+        with self._lock():
+            (self._folder / "summary").unlink(missing_ok=True)
+            _replace(self._index, forget_file(self._index, path))
+
+    def _refuse_above(self, count: int, limit: int, unit: str) -> None:
+        if count > limit:
+            raise Problem(
+                "too-large",
+                f"expected at most {limit:,} {unit}, got {count:,}",
+                where=os.fsdecode(self.part.top),
+                remedy="--no-system uses the partner's system",
+            )
+
+    @contextmanager
+    def _lock(self) -> Iterator[None]:
+        self._folder.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+        self._folder.mkdir(exist_ok=True)
+        with (self._folder / "lock").open("ab") as file:
+            fcntl.flock(file, fcntl.LOCK_EX)
+            yield
+
+    def _remove_old(self) -> None:
+        """Remove earlier listings, and the folders of parts that no command has used."""
+        self._remove(self._folder.glob("*.listing"), _KEPT_SECONDS)
+        for folder in self._folder.parent.iterdir():
+            with suppress(OSError):  # another command has just used or removed it
+                if time.time() - folder.stat().st_mtime > 12 * _KEPT_SECONDS:
+                    self._remove(folder.iterdir(), unused_s=-1)
+                    folder.rmdir()
+
+    def _remove(self, paths: Iterable[Path], unused_s: float) -> None:
+        for path in list(paths):
+            if unused_s < 0 or time.time() - path.stat().st_mtime > unused_s:
+                path.unlink()
+
+
+def _replace(path: Path, content: bytes) -> None:
+    draft = path.with_name("draft")  # the caller has the lock
+    with draft.open("wb") as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())
+    draft.replace(path)

@@ -1,0 +1,49 @@
+"""Reads the blocks of a listed part for a seller. No other content of the system leaves."""
+
+import os
+import stat
+from contextlib import suppress
+from functools import cached_property
+
+import msgspec
+
+from econode.folders.chunking import READ_FLAGS
+from econode.formats.commands.manifest import KEY_BYTES, Entry, make_key
+from econode.formats.commands.system_messages import BLOCK_BYTES
+from econode.system.listings import PartCache, Summary
+
+
+class ListedPart:
+    """One version of a part. Thread-safe; methods raise OSError."""
+
+    def __init__(self, cache: PartCache, summary: Summary) -> None:
+        self.cache = cache
+        self.summary = summary
+        self.id = make_key(summary.recipe)
+
+    @cached_property
+    def entries(self) -> list[Entry]:
+        """Most runs need no file, and so never load these."""
+        data = self.cache.locate(self.summary).read_bytes()
+        return msgspec.msgpack.decode(data, type=list[Entry]) if data else []
+
+    def count_blocks(self, index: int) -> int:
+        """0 for anything but a listed file with content."""
+        return len(self.entries[index].recipe) // KEY_BYTES if index < len(self.entries) else 0
+
+    def locate(self, index: int) -> bytes:
+        return self.cache.part.top + b"/" + self.entries[index].path
+
+    def distrust(self, index: int) -> None:
+        with suppress(OSError):  # its stamp has almost surely changed, too
+            self.cache.distrust(self.entries[index].path)
+
+    def read_block(self, index: int, number: int) -> bytes | None:
+        """None unless the file is still public, and the block has the digest that was listed."""
+        key = self.entries[index].recipe[number * KEY_BYTES : (number + 1) * KEY_BYTES]
+        with suppress(OSError), open(os.open(self.locate(index), READ_FLAGS), "rb", 0) as file:
+            mode = os.fstat(file.fileno()).st_mode
+            if stat.S_ISREG(mode) and mode & stat.S_IROTH:
+                block = os.pread(file.fileno(), BLOCK_BYTES, number * BLOCK_BYTES)
+                return block if make_key(block) == key else None
+        return None

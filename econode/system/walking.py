@@ -1,0 +1,182 @@
+"""Walks a part of the system, and keeps what its allow list admits. No link is followed."""
+
+import os
+import re
+import stat
+import time
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+from econode.folders.chunking import READ_FLAGS
+from econode.folders.scope import holds_home, is_within
+from econode.formats.commands.container_paths import is_system_path
+from econode.formats.commands.manifest import Entry, Kind, is_valid_path, list_parents
+from econode.project.filtering import Omission, is_environment, is_key_file, judge_name
+from econode.system import parts
+from econode.system.installations import is_program
+from econode.system.packages import Packages
+from econode.system.parts import Part, PartKind
+from econode.system.screening import is_forced
+from econode.system.stamps import Plan, sum_stamp, sum_stamps
+
+_PUBLIC_FOLDER = stat.S_IROTH | stat.S_IXOTH
+_GPU_DRIVER = re.compile(
+    rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|\w+_nvidia)\.so[.\d]*|nvidia-smi"
+)
+_PYTHONS_PACKAGES = re.compile(rb"lib(64)?/python[^/]+/site-packages")
+_SETTING_BYTES_MAX = 16 << 20
+_SETTLED_NS = 50_000_000
+"""A file that has changed within this time could change again and keep its stamp."""
+
+
+@dataclass
+class Walk:
+    """The paths are relative to the part's top. `entries` are the folders, links and mount points.
+
+    `edited` are packages' settings that the owner has changed, and `secret` the folders whose
+    names speak of secrets. Unless it `is_settled`, a later change may not show in the `plan`.
+    """
+
+    entries: dict[bytes, Entry] = field(default_factory=dict)
+    files: dict[bytes, os.stat_result] = field(default_factory=dict)
+    edited: list[bytes] = field(default_factory=list)
+    secret: list[bytes] = field(default_factory=list)
+    plan: Plan = field(default_factory=list)
+    is_settled: bool = True
+
+
+def walk_part(part: Part, packages: Packages) -> Walk:
+    """Raises OSError."""
+    return _Walker(part, packages).run()
+
+
+class _Walker:
+    def __init__(self, part: Part, packages: Packages) -> None:
+        self._part = part
+        self._packages = packages
+        self._prefix = part.top + b"/"
+        self._walk = Walk()
+        self._waiting = [b""]
+
+    def run(self) -> Walk:
+        walk = self._walk
+        if self._part.kind is PartKind.SETTINGS:
+            databases = self._packages.list_databases()
+            walk.plan.append((b"/", databases, sum_stamps(b"/", databases)))
+        while self._waiting:
+            with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
+                self._visit(self._waiting.pop())
+        if self._part.kind is PartKind.SETTINGS:
+            self._drop_private_names()
+        for point in self._part.mount_points:
+            self._add_mount_point(point)
+        return walk
+
+    def _visit(self, folder: bytes) -> None:
+        location = self._prefix + folder
+        names = [b".", *os.listdir(location)]
+        if self._part.kind is PartKind.STATE:
+            names = self._choose_state(folder, names)
+        total = 0
+        for name in names:
+            with suppress(FileNotFoundError):
+                status = os.lstat(location + name)
+                total += sum_stamp(status)
+                if abs(time.time_ns() - status.st_ctime_ns) < _SETTLED_NS:
+                    self._walk.is_settled = False
+                if name != b"." and is_valid_path(folder + name):
+                    self._add(folder + name, name, status)
+        self._walk.plan.append((location, names, total))
+
+    def _choose_state(self, folder: bytes, names: list[bytes]) -> list[bytes]:
+        """Above the listed folders, only the names that lead to them count, even if absent."""
+        if is_within(folder, *parts.GENERATED_STATE):
+            return names
+        below = (x.removeprefix(folder) for x in parts.GENERATED_STATE if x.startswith(folder))
+        return sorted({path.partition(b"/")[0] for path in below})
+
+    def _add(self, path: bytes, name: bytes, status: os.stat_result) -> None:
+        if stat.S_ISDIR(status.st_mode):
+            self._add_folder(path, name, status)
+        elif _GPU_DRIVER.fullmatch(name) and b"/stubs/" not in path:  # those only serve the linker
+            return
+        elif stat.S_ISLNK(status.st_mode):
+            self._walk.entries[path] = Entry(path, Kind.LINK, os.readlink(self._prefix + path))
+        elif stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH:
+            with suppress(PermissionError):
+                if self._admits_file(path, status):
+                    self._walk.files[path] = status
+
+    def _add_folder(self, path: bytes, name: bytes, status: os.stat_result) -> None:
+        kind = self._part.kind
+        if kind is PartKind.PROGRAMS or status.st_mode & _PUBLIC_FOLDER != _PUBLIC_FOLDER:
+            return
+        if name.startswith(b"."):
+            if is_key_file(name):
+                self._walk.secret.append(path)
+            if is_key_file(name) or judge_name(name) is Omission.VERSION_CONTROL:
+                return
+        if self._stays_empty(path):
+            self._walk.entries[path] = Entry(path, Kind.FOLDER)
+            return
+        # fontconfig rereads all fonts unless their folders have the times that its cache names.
+        is_timed = kind not in (PartKind.SETTINGS, PartKind.STATE)
+        modified_ns = max(0, status.st_mtime_ns) if is_timed else 0
+        self._walk.entries[path] = Entry(path, Kind.FOLDER, modified_ns=modified_ns)
+        self._waiting.append(path + b"/")
+
+    def _stays_empty(self, path: bytes) -> bool:
+        """Such a folder remains, since a mount may go there."""
+        if (b"/" + path).endswith(parts.MANUALS):
+            return self._part.kind is PartKind.INSTALLATION or path.count(b"/") == 1
+        if self._part.kind is PartKind.PACKAGED:
+            return path in parts.UNUSED_FOLDERS
+        if self._part.kind is not PartKind.INSTALLATION:
+            return False
+        if self._part.top == parts.LOCAL:
+            is_apart = path in parts.OWNERS_FOLDERS
+        else:  # an environment names the packages that a project uses
+            is_apart = bool(_PYTHONS_PACKAGES.fullmatch(path))
+        location = self._prefix + path
+        return is_apart or is_environment(location) or holds_home(location)
+
+    def _admits_file(self, path: bytes, status: os.stat_result) -> bool:
+        location = self._prefix + path
+        if self._part.kind is PartKind.PROGRAMS:
+            return is_program(location)
+        if self._part.kind is not PartKind.SETTINGS or is_forced(location):
+            return True
+        if self._packages.has_setting(location) and status.st_size <= _SETTING_BYTES_MAX:
+            with open(os.open(location, READ_FLAGS), "rb") as file:
+                if self._packages.is_unmodified(location, file.read(_SETTING_BYTES_MAX)):
+                    return True
+            self._walk.edited.append(path)
+            return False
+        return is_within(path, *parts.GENERATED_SETTINGS)
+
+    def _drop_private_names(self) -> None:
+        """Of /etc, keep only the links to what is listed, and the folders that are needed."""
+        walk = self._walk
+        links = [x.path for x in walk.entries.values() if x.kind is Kind.LINK]
+        filled = {parent for path in walk.files for parent in list_parents(path)}
+        kept = {path for path in links if self._leads_to_listed(path, filled)}
+        kept |= filled | {parent for path in kept for parent in list_parents(path)}
+        walk.entries = {path: entry for path, entry in walk.entries.items() if path in kept}
+        walk.entries[b"mtab"] = Entry(b"mtab", Kind.LINK, b"/proc/self/mounts")
+
+    def _leads_to_listed(self, link: bytes, folders: set[bytes]) -> bool:
+        real = os.path.realpath(self._prefix + link)
+        if real.startswith(self._prefix):
+            path = real.removeprefix(self._prefix)
+            return path in self._walk.files or path in folders
+        is_state = is_within(real.removeprefix(b"/var/"), *parts.GENERATED_STATE)
+        return is_state or link.startswith(b"alternatives/") or is_system_path(os.fsdecode(real))
+
+    def _add_mount_point(self, point: bytes) -> None:
+        path = point.removesuffix(b"/")
+        self._walk.files.pop(path, None)
+        for parent in list_parents(path):
+            self._walk.entries[parent] = Entry(parent, Kind.FOLDER)
+        is_folder = point.endswith(b"/")
+        entry = Entry(path, Kind.FOLDER) if is_folder else Entry(path, Kind.FILE, mode=0o644)
+        self._walk.entries[path] = entry
