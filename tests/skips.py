@@ -27,6 +27,7 @@ ALLOWED = {
     "no Landlock": "native code runs only on kernels that have it",
     "no native sandbox": "it also needs seccomp filters, glibc and a recent processor",
     "no containers": "they need bubblewrap, as Chromium, and user namespaces",
+    "no FUSE": "a container's engine or a hardened system may hide the device",
     "this system lacks the program": "containers are tried with R, java and gcc where they exist",
     "no user namespaces": "they let root try the sandbox as an ordinary user",
     "there is no qemu-x86_64": "the nightly job `processors` has version 10",

@@ -17,7 +17,9 @@ def image(tmp_path_factory):
     return make_system(tmp_path_factory.mktemp("image"))
 
 
-@pytest.fixture(params=["on the host", "in an image"])
+@pytest.fixture(params=["on the host", "in an image", "in the buyer's system"])
 def either_system(request, monkeypatch):
     if request.param == "in an image":
         monkeypatch.setattr(running, "IMAGE", request.getfixturevalue("image"))
+    if request.param == "in the buyer's system":
+        monkeypatch.setattr(running, "SYSTEM", request.getfixturevalue("image"))

@@ -15,6 +15,7 @@ from node.containers.container import open_container
 from node.containers.spec import Mount, Spec
 from node.machine.priority import NORMAL
 from node.work.limits import Limits
+from tests.containers.systems import make_buyer_system
 
 MIB = 1 << 20
 ROOT = Path(__file__).parents[2]
@@ -23,6 +24,8 @@ PREFIX = Path(sys.base_prefix).resolve()
 PYTHON = str(PREFIX / "bin" / f"python3.{sys.version_info.minor}")
 IMAGE = None
 """The tree that containers get in place of the host's system."""
+SYSTEM = None
+"""The same, but served as a buyer's system."""
 
 
 def shell(source):
@@ -39,7 +42,7 @@ def make_spec(top, argv, mounts=(), **changes):
     usual = {"variables": {}, "path": PATH, "cores": 1, "limits": Limits(), "priority": NORMAL}
     usual |= {"memory_bytes": 512 * MIB, "disk_bytes": 64 * MIB}
     usual |= {"folder": top / "folder", "scratch": top / "scratch"}
-    usual |= {"image": IMAGE}
+    usual |= {"image": IMAGE, "system": SYSTEM and make_buyer_system(SYSTEM)}
     return Spec(argv=argv, mounts=[Mount(PREFIX, str(PREFIX)), *mounts], **usual | changes)
 
 

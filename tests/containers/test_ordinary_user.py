@@ -1,6 +1,7 @@
 """Root repeats the container's tests as a user without any privilege."""
 
 import os
+import stat
 import sys
 from pathlib import Path
 
@@ -24,9 +25,14 @@ def plan_mounts():
 @pytest.mark.parametrize(
     "chosen", ["reach or killed_node or granted", pytest.param("test", marks=pytest.mark.full)]
 )
-def test_containers_work_for_an_ordinary_user(chosen):
+def test_containers_work_for_an_ordinary_user(chosen, tmp_path):
     if os.geteuid() != 0:
         pytest.skip("only root has yet to try them as an ordinary user")
     user = ["setpriv", "--reuid=4321", "--regid=4321", "--clear-groups", "--inh-caps=-all"]
     variables = ["env", "HOME=/tmp", "TMPDIR=/tmp", "HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"]
-    run_tests(["bwrap", *plan_mounts(), *user, *variables], "tests/containers", "-k", chosen)
+    mounts = plan_mounts()
+    if os.path.exists("/dev/fuse"):  # udev opens it to all users, and a test machine may not
+        os.mknod(device := tmp_path / "fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+        device.chmod(0o666)
+        mounts += ["--dev-bind", device, "/dev/fuse"]
+    run_tests(["bwrap", *mounts, *user, *variables], "tests/containers", "-k", chosen)

@@ -21,16 +21,18 @@ from node.native import folders
 from node.work.limits import Limits
 from tests.containers import running
 from tests.containers.running import MIB, PATH, ROOT, python, run, shell, start
+from tests.containers.systems import require_fuse
 from tests.waiting import until, wait_until
 
 pytestmark = pytest.mark.usefixtures("either_system")
 DETACHING = shell("setsid sh -c 'echo; exec sleep infinity' & exec sleep infinity")
 NODE = f"""
 import pathlib, sys, trio
-from tests.containers.running import start
+from tests.containers import running
 async def main():
-    top, image = (pathlib.Path(x) if x else None for x in (sys.argv[1], sys.argv[3]))
-    async with start(top, {DETACHING}, image=image) as (container, output):
+    top, *trees = (pathlib.Path(x) if x else None for x in (sys.argv[1], *sys.argv[3:]))
+    running.IMAGE, running.SYSTEM = trees
+    async with running.start(top, {DETACHING}) as (container, output):
         await output.receive_some()
         container.set_frozen(sys.argv[2] == "True")
         print(flush=True)
@@ -287,7 +289,10 @@ async def test_a_program_that_keeps_waking_itself_is_ended(tmp_path):
 @pytest.mark.parametrize("is_frozen", [False, True])
 def test_a_container_ends_with_a_killed_node(tmp_path, is_frozen):
     others = list_descendants()
-    command = [sys.executable, "-c", NODE, tmp_path, str(is_frozen), running.IMAGE or ""]
+    if running.SYSTEM:
+        require_fuse()
+    trees = running.IMAGE or "", running.SYSTEM or ""
+    command = [sys.executable, "-c", NODE, tmp_path, str(is_frozen), *trees]
     with subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE) as node:
         assert node.stdout.readline()
         pids = list_descendants(others)
