@@ -172,7 +172,9 @@ class Display:
 
     def ask(self, question: str) -> str:
         """Ask at the terminal, since standard input belongs to the command. Empty if it is gone."""
-        with suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+        # The lock keeps other threads' progress out of the question's line.
+        with self.lock, suppress(OSError), open("/dev/tty", "r+b", 0) as terminal:
+            self.reset_terminal()
             terminal.write(f"{question} ".encode())
             return terminal.readline().decode(errors="replace").strip().lower()
         return ""
