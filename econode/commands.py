@@ -167,7 +167,8 @@ def run(
         The exit code, the captured output, and the summary.
 
     Raises:
-        CommandFailed: Econode could not run the command, has stopped it, or has lost a result.
+        CommandFailed: Econode could not run the command, has stopped it, or has lost a result of
+            a command that succeeded. After a failed one, `summary.error` names such a loss.
     """
     if capture_output:
         stdout = PIPE if stdout is None else stdout
@@ -196,7 +197,8 @@ def decode_text(data: bytes) -> str:
 
 def complete(done: CompletedCommand, summary: Summary, check: bool) -> CompletedCommand:
     done.summary = summary
-    check_summary(summary, done.stdout, done.stderr)
+    if not summary.exit_code:  # the command's own failure wins over trouble with its results
+        check_summary(summary, done.stdout, done.stderr)
     if check:
         done.check_returncode()
     return done

@@ -135,7 +135,7 @@ class Workspace:
             The exit code, the captured output, and the summary. Its `cost` is the workspace's.
 
         Raises:
-            CommandFailed: The workspace has ended, or a result could not be delivered.
+            CommandFailed: The workspace has ended, or a step has succeeded and a result is lost.
         """
         if self._is_closed:
             raise ValueError("the workspace is closed")
@@ -176,7 +176,7 @@ class Workspace:
             display.note_problem(
                 error if isinstance(error, Problem) else Problem("system", str(error))
             )
-            return OWN_FAILURE_EXIT_CODE, False
+            return display.summary.exit_code or OWN_FAILURE_EXIT_CODE, False
         except BaseException as error:  # whatever ends the wait must also end the step
             if isinstance(error, KeyboardInterrupt):  # as with `subprocess`, it may clean up
                 with suppress(Problem):

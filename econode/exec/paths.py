@@ -3,14 +3,22 @@
 import os
 import shlex
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from econode.folders.scope import is_within
 from econode.text.quantities import format_count
 
-_NAMES_SHOWN = 8
-_ITEMS_SHOWN = 30
+NAMES_SHOWN = 8
+"""The most items of one list in a message."""
+
+
+def join_few(items: Sequence[str], separator: str = ", ", full_list: str = "") -> str:
+    """Join the first items, and count the others. `full_list` is a command that lists them all."""
+    text = separator.join(items[:NAMES_SHOWN])
+    if (more := len(items) - NAMES_SHOWN) <= 0:
+        return text
+    return f"{text} and {more:,} more" + (f", which {full_list} lists" if full_list else "")
 
 
 @dataclass(frozen=True)
@@ -31,12 +39,17 @@ class PathNames:
         shown = self.show(path)
         return shlex.quote(f"./{shown}" if shown.startswith("-") else shown)
 
-    def list_each(self, paths: Iterable[bytes]) -> str:
-        return ", ".join(map(self.show, sorted(set(paths))))
+    def list_each(self, paths: Iterable[bytes], full_list: str = "") -> str:
+        """Name the first paths singly. `full_list` is a command that lists them all."""
+        return join_few([self.show(path) for path in sorted(set(paths))], full_list=full_list)
+
+    def list_includes(self, paths: Collection[bytes]) -> str:
+        """The options that send these paths."""
+        return join_few([f"--include {self.quote(path)}" for path in paths], " ")
 
     def summarize(self, paths: Collection[bytes]) -> str:
         """Name a few paths each, and many by their folders or endings."""
-        if len(paths) <= _NAMES_SHOWN:
+        if len(paths) <= NAMES_SHOWN:
             return self.list_each(paths)
         groups = defaultdict[bytes, list[bytes]](list)
         for path in sorted(set(paths)):
@@ -49,8 +62,7 @@ class PathNames:
             common = os.path.commonpath(members)
             name = f"{self.show(common)}/" if is_within(common, pattern) else self.show(pattern)
             items.append(f"{name} ({format_count(len(members), 'file')})")
-        more = len(items) - _ITEMS_SHOWN
-        return ", ".join(items[:_ITEMS_SHOWN]) + (f" and {more:,} more" if more > 0 else "")
+        return join_few(items)
 
     def _find_group(self, path: bytes) -> bytes:
         """The outermost folder below the working folder or the root, or else a pattern."""
@@ -66,4 +78,4 @@ class PathNames:
         paths = defaultdict(list)
         for path, reason in reasons.items():
             paths[reason].append(path)
-        return "; ".join(f"{self.summarize(paths[reason])} ({reason})" for reason in sorted(paths))
+        return join_few([f"{self.summarize(paths[x])} ({x})" for x in sorted(paths)], "; ")

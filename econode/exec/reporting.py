@@ -3,8 +3,8 @@
 import os
 from collections.abc import Collection, Iterator
 
-from econode.exec.display import YES, Display
-from econode.exec.paths import PathNames
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
+from econode.exec.paths import NAMES_SHOWN, PathNames, join_few
 from econode.folders.accepting import Acceptance, list_approvable
 from econode.folders.approvals import find_place
 from econode.folders.baseline import load_terms
@@ -12,7 +12,6 @@ from econode.folders.held import Held, get_job
 from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Kind, list_parents
-from econode.formats.commands.messages import LEFTOVER_NAMES_MAX
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold
@@ -31,7 +30,6 @@ _HEADINGS = {
     Hold.SET: "belongs together with those",
 }
 """In the order in which they are listed."""
-_PLACES_SUGGESTED = 12
 
 
 def has_failed(report: Report) -> bool:
@@ -39,6 +37,11 @@ def has_failed(report: Report) -> bool:
     return bool(report.refused or report.lost) or any(
         held.reason is Hold.OPEN for held in report.held
     )
+
+
+def choose_exit_code(exit_code: int, report: Report) -> int:
+    """A command's own failure wins over trouble with its results."""
+    return exit_code or (OWN_FAILURE_EXIT_CODE if has_failed(report) else 0)
 
 
 def list_paths(records: Collection[Held]) -> set[bytes]:
@@ -86,10 +89,7 @@ class Reporter:
         summary.folder = self._project.folder
         summary.arrived = list_applied(Kind.FILE, Kind.LINK)
         summary.deleted = list_applied(Kind.DELETED)
-        reasons = {
-            held.entry.path: "unconfirmed" if held.is_unconfirmed else held.reason.value
-            for held in report.held
-        }
+        reasons = {held.entry.path: _name_reason(held) for held in report.held}
         summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
         failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
         summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
@@ -104,10 +104,16 @@ class Reporter:
         unconfirmed = [held for held in report.held if held.is_unconfirmed]
         if unconfirmed:
             self._display.print_status(self._describe_versions(unconfirmed))
-        report.held = [held for held in report.held if not held.is_unconfirmed]
+        bound = [held for held in report.held if held.is_bound and not held.is_unconfirmed]
+        if bound:
+            self._display.print_status(
+                "held only for later runs at this partner, since a build's state with its paths"
+                f" would fail here: {self._names.summarize(list_paths(bound))}"
+            )
+        report.held = _list_acceptable(report.held)
         if report.held:
             self._print_held(report, may_ask, repeats)
-        report.held += unconfirmed
+        report.held += unconfirmed + bound
 
     def _describe_versions(self, records: list[Held]) -> str:
         folders = sorted({f"{RESULTS_FOLDER}/{held.run}".encode() for held in records})
@@ -140,7 +146,7 @@ class Reporter:
             self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
             self._print_notes(accepted, can_undo=False)
             report.applied += accepted.applied
-            report.held = [held for held in accepted.held if not held.is_unconfirmed]
+            report.held = _list_acceptable(accepted.held)
             report.refused |= accepted.refused
         if report.held:
             self._display.print_status(self._describe_outdated(report.held))
@@ -181,13 +187,13 @@ class Reporter:
                 yield f"{' and '.join(parts)} ({heading})"
 
     def _list(self, records: list[Held]) -> str:
-        """Name each file that holds code or the user's text, and summarize the others."""
+        """Name the files that hold code or the user's text, and summarize the others."""
         each = {held.entry.path for held in records if _needs_own_mention(held)}
         return self._name(each, {held.entry.path for held in records})
 
     def _name(self, each: set[bytes], paths: set[bytes]) -> str:
-        others = paths - each
-        return ", ".join(filter(None, (self._names.list_each(each), self._names.summarize(others))))
+        singly = self._names.list_each(each, f"`econode job fetch {self._job} --json`")
+        return ", ".join(filter(None, (singly, self._names.summarize(paths - each))))
 
     def _list_places(self, records: Collection[Held]) -> list[bytes]:
         working_folder = load_terms(self._project.history, self._job).working_folder
@@ -217,7 +223,7 @@ class Reporter:
             return f"{line}Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
         if not places:
             return f"{line}To overwrite your version of one: {command} PATH"
-        if len(places) > _PLACES_SUGGESTED:
+        if len(places) > NAMES_SHOWN:
             places = [b""]
         if any(held.is_own_source for held in records):  # accepting a folder leaves these alone
             line += f"To overwrite your version of one: {command} PATH. "
@@ -225,8 +231,17 @@ class Reporter:
 
 
 def _join(names: set[bytes]) -> str:
-    listed = ", ".join(map(os.fsdecode, sorted(names)[:LEFTOVER_NAMES_MAX]))
-    return f"{listed} and more" if len(names) > LEFTOVER_NAMES_MAX else listed
+    return join_few([os.fsdecode(name) for name in sorted(names)])
+
+
+def _list_acceptable(records: list[Held]) -> list[Held]:
+    return [held for held in records if not (held.is_unconfirmed or held.is_bound)]
+
+
+def _name_reason(held: Held) -> str:
+    if held.is_unconfirmed:
+        return "unconfirmed"
+    return "partner-paths" if held.is_bound and held.reason is not Hold.OPEN else held.reason.value
 
 
 def _needs_own_mention(held: Held) -> bool:

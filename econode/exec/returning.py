@@ -13,7 +13,7 @@ from econode.exec.launch import describe_cost
 from econode.exec.link import Link
 from econode.exec.open_job import get_token
 from econode.exec.options import PortPair
-from econode.exec.paths import PathNames
+from econode.exec.paths import PathNames, join_few
 from econode.exec.remote import (
     BILLING_TIMEOUT_SECONDS,
     CONNECT_TIMEOUT_SECONDS,
@@ -231,9 +231,9 @@ def attach(link: Link, prefix: str) -> int:
     outcome = _follow(link, job, waits=True)
     assert outcome is not None
     has_lost_files = fetch(link, job.id, accepts=False, paths=())
-    if has_lost_files or outcome.exit_code is None:
+    if outcome.exit_code is None:
         return OWN_FAILURE_EXIT_CODE
-    return outcome.exit_code
+    return outcome.exit_code or (OWN_FAILURE_EXIT_CODE if has_lost_files else 0)
 
 
 def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
@@ -253,24 +253,25 @@ def fetch_all(link: Link) -> int:
     # A node that has just started does not know yet which of its jobs have ended.
     jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
     if foreign := [shorten(job.id) for job in jobs if job.foreign]:
-        display.print_status(f"left to the tokens that began them: {', '.join(foreign)}")
+        display.print_status(f"left to the tokens that began them: {join_few(foreign)}")
     jobs = [job for job in jobs if not job.foreign]
     if not (jobs or foreign):
         display.print_status("no job has unfetched results")
-    exit_code = 0
+    exit_codes = set()
     for job in reversed(jobs):
         job = link.call(SHOW, prefix=job.id)
         if job.run_state == "released" and not job.unfetched:  # a follower's fetch has brought it
             continue
         display.print_status(f"job {shorten(job.id)}: {job.name}")
         link.turn_to(job.id)
+        display.summary.exit_code = None
         try:
-            exit_code = _fetch_finished(link, job) or exit_code
+            exit_codes.add(_fetch_finished(link, job))
         except (Problem, OSError) as error:
             problem = error if isinstance(error, Problem) else Problem("system", str(error))
             _print_problem(display, problem)
-            exit_code = OWN_FAILURE_EXIT_CODE
-    return exit_code
+            exit_codes.add(display.summary.exit_code or OWN_FAILURE_EXIT_CODE)
+    return min(exit_codes - {0}, key=lambda code: (code == OWN_FAILURE_EXIT_CODE, code), default=0)
 
 
 def _print_problem(display: Display, problem: Problem) -> None:
@@ -359,7 +360,9 @@ def _fetch_one(
     for problem in problems:
         link.display.note_problem(problem)
         _print_problem(link.display, problem)
-    return OWN_FAILURE_EXIT_CODE if problems or has_failed(report) else 0
+    if problems or has_failed(report):
+        return link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
+    return 0
 
 
 def undo(link: Link, prefix: str) -> int:

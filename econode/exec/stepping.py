@@ -12,11 +12,11 @@ from functools import partial
 from msgspec.structs import replace
 
 from econode.exec import transfer
-from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, shorten
+from econode.exec.display import Display, shorten
 from econode.exec.link import Seller
 from econode.exec.paths import PathNames
 from econode.exec.remote import CommandForgotten, RemoteCommand
-from econode.exec.reporting import Reporter, has_failed
+from econode.exec.reporting import Reporter, choose_exit_code
 from econode.folders.chunking import cut_bytes
 from econode.folders.placing import Report
 from econode.folders.project import FileChanged
@@ -64,7 +64,7 @@ class Step:
         return self._command.send_signal(number, timeout_s, self._number)
 
     def run(self, options: StepOptions, on_start: Callable[[], None]) -> int:
-        """Returns the step's exit code, or 125 if a result is lost."""
+        """Returns the step's exit code, or 125 if it has succeeded and a result is lost."""
         request = StartStep(
             self._command.run,
             self._number,
@@ -89,7 +89,7 @@ class Step:
         self._display.summary.exit_code = progress.exit_code
         if self._files is not None:
             self._finish(self._files, progress)
-        return OWN_FAILURE_EXIT_CODE if has_failed(self._report) else progress.exit_code
+        return choose_exit_code(progress.exit_code, self._report)
 
     def _start(self, request: StartStep) -> StepProgress:
         if self._files is None:

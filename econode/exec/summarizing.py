@@ -33,7 +33,9 @@ def perform(action: Callable[[Display], int], display: Display) -> int:
         display.report_problem(
             error if isinstance(error, Problem) else Problem("system", str(error))
         )
-        return OWN_FAILURE_EXIT_CODE
+        if exit_code := display.summary.exit_code:
+            display.print_status(f"the command itself has failed, with exit code {exit_code}")
+        return exit_code or OWN_FAILURE_EXIT_CODE
     finally:
         with suppress(OSError):  # the terminal may be gone
             display.reset_terminal()

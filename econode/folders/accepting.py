@@ -59,11 +59,19 @@ class Acceptance:
             is_whole_named = any(root in paths for root in wholes if root)
             return held.entry.path in paths or (is_whole_named and not held.is_own_source)
 
-        return self._accept(_Choice(lambda held: is_within(held.entry.path, *paths), is_named))
+        def is_wanted(held: Held) -> bool:
+            path = held.entry.path
+            return path in paths if held.is_bound else is_within(path, *paths)
+
+        return self._accept(_Choice(is_wanted, is_named))
 
     def accept_version(self, run: str) -> Report:
         """Apply the changes of a run that a check has not confirmed."""
-        return self._accept(_Choice(lambda held: held.run == run, lambda _: False, names_run=True))
+
+        def is_wanted(held: Held) -> bool:
+            return held.run == run and not held.is_bound
+
+        return self._accept(_Choice(is_wanted, lambda _: False, names_run=True))
 
     def accept_all(self) -> Report:
         """Apply all changes. The user's work is overwritten only as an earlier message has said."""
@@ -72,7 +80,7 @@ class Acceptance:
             would_undo_other_runs = held.reason is Hold.CHANGED and "/" in held.run
             return held.is_named and not would_undo_other_runs and not self._has_changed(held)
 
-        return self._accept(_Choice(lambda _: True, was_announced))
+        return self._accept(_Choice(lambda held: not held.is_bound, was_announced))
 
     def approve(self, shown: Collection[Held]) -> Report:
         """Apply the changes that a question has shown, and open their places for later runs."""
@@ -190,5 +198,5 @@ def _is_whole_database(held: Held) -> bool:
 
 def list_approvable(records: Collection[Held]) -> list[Held]:
     """The held changes that one yes can cover."""
-    units = group_by_unit(held for held in records if not held.is_unconfirmed)
+    units = group_by_unit(held for held in records if not (held.is_unconfirmed or held.is_bound))
     return [held for unit in units if not any(x.reason.needs_name for x in unit) for held in unit]

@@ -22,6 +22,7 @@ from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
 from econode.folders.staging import Download, stage
 from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.project.build_state import find_environments
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
 from econode.project.filtering import RESULTS_FOLDER, is_version_control
@@ -36,6 +37,7 @@ _DROPPED = "it is empty, yet tools would heed it, so it was not made here"
 _TOUCHED = "the run touched it; delete it if you do not take the held results"
 _NAMED_MAX = 8
 _GIT_STAYS = "changes to version control do not come back"
+_REBUILT = "an environment that the run made works only there, so it does not come back"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
@@ -129,7 +131,7 @@ class Delivery:
         changes = {x: y for x, y in changes.items() if not self._baseline.terms.is_dependency(x)}
         if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
             self.report.remarks[b".git/index"] = _GIT_STAYS
-        changes = self._drop_stand_ins(changes)
+        changes = self._drop_environments(self._drop_stand_ins(changes))
         # The seller had a link's content in its place. Removing that must not empty the target.
         removed_links = {
             path
@@ -161,6 +163,12 @@ class Delivery:
         elif own:
             self.report.remarks[b".git"] = _GIT_STAYS
         return {path: entry for path, entry in changes.items() if path not in own}
+
+    def _drop_environments(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
+        baseline = self._baseline
+        roots = find_environments(self._settled | changes, baseline.sent, baseline.terms.withheld)
+        self.report.remarks |= {roots[path]: _REBUILT for path in roots.keys() & changes.keys()}
+        return {path: entry for path, entry in changes.items() if path not in roots}
 
     def _get_link_kind(self, path: bytes) -> Kind:
         return Kind.FOLDER if is_folder(self._tree.locate(path)) else Kind.FILE
@@ -385,6 +393,7 @@ class Delivery:
                 held.is_named &= held.reason is change.hold
                 held.reason = change.hold
                 held.is_own_source = change.is_own_source
+                held.is_bound = change.is_bound
                 earlier = [run for run in held.runs if run != self._run.name]
                 held.runs = [*earlier[-_RUNS_KEPT:], self._run.name]
                 held.local = self._tree.read_fingerprint(path)

@@ -26,6 +26,7 @@ from econode.folders.local_tree import (
 from econode.folders.repository import TrackedPaths
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project import file_kinds
+from econode.project.build_state import list_bound_state
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import FileSets, Store, remove_journal_suffix
 from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
@@ -55,6 +56,7 @@ class Incoming:
     is_own_source: bool = False
     replaces_result: bool = False
     is_held_if_new: bool = False
+    is_bound: bool = False
     may_execute: bool = False
     set_root: bytes = b""
     store: Store | None = None
@@ -146,6 +148,7 @@ class Judge:
             policy_hold = self.apply_policy(change)
             change.hold = change.hold or self._find_conflict(change, making_way) or policy_hold
         self._release_empty(incoming)
+        self._hold_bound_state(incoming)
         self._hold_twins(incoming)
         self._check_stores_and_open_files(incoming)
         _hold_whole_sets(incoming)
@@ -305,6 +308,16 @@ class Judge:
             if not (change.set_root in held_sets or is_in_held_package):
                 change.hold = None
                 change.empty_fate = EmptyFate.DROPPED if must_drop else EmptyFate.ARRIVES
+
+    def _hold_bound_state(self, incoming: dict[bytes, Incoming]) -> None:
+        """Keep a build's state for the seller's later runs, however far the seller is trusted."""
+        sources = {x: y.source if y.entry.kind is Kind.FILE else b"" for x, y in incoming.items()}
+        for path in list_bound_state(sources, self._exists_anywhere):
+            change = incoming[path]
+            change.hold = change.hold or Hold.UNKNOWN
+            change.is_bound = True
+            change.set_root = b""  # the build's products in the same hidden folder may still come
+            change.empty_fate = None
 
     def _hold_twins(self, incoming: dict[bytes, Incoming]) -> None:
         """Hold all but one of the new paths that would be the same file here."""

@@ -40,8 +40,10 @@ _EDITOR_FILE = compile_later(
     rb"\.(DS_Store|idea|vscode|ipynb_checkpoints|virtual_documents|Rproj\.user|[_#~].*|.*\.sw[a-p])"
 )
 _VERSION_CONTROL = {b".git", b".hg", b".svn", b".jj"}
-_ENVIRONMENTS = {b".venv", b"node_modules", b".tox", b".nox", b".pixi", b".direnv"}
-_ENVIRONMENT_MARKS = (b"pyvenv.cfg", b"conda-meta", b"node.key")
+ENVIRONMENT_NAMES = frozenset({b".venv", b"node_modules", b".tox", b".nox", b".pixi", b".direnv"})
+PYTHON_MARKS = (b"pyvenv.cfg", b"conda-meta")
+"""The names at the top of an environment of Python or conda."""
+_ENVIRONMENT_MARKS = (*PYTHON_MARKS, b"node.key")
 
 
 class Omission(Enum):
@@ -68,7 +70,7 @@ def judge_name(name: bytes) -> Omission | None:
         return Omission.GENERATED
     if name in _VERSION_CONTROL:
         return Omission.VERSION_CONTROL
-    if name in _ENVIRONMENTS:
+    if name in ENVIRONMENT_NAMES:
         return Omission.ENVIRONMENT
     if _EDITOR_FILE.fullmatch(name):
         return Omission.EDITOR

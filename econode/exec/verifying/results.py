@@ -24,6 +24,7 @@ from econode.formats.commands.manifest import Entry, Kind, count_bytes, split_ke
 from econode.formats.commands.messages import STDOUT, Outcome
 from econode.pool.results.differences import Address
 from econode.problem import Problem
+from econode.project.build_state import find_environments
 from econode.project.filtering import is_version_control
 
 EXIT_CODE: Address = ("exit code",)
@@ -119,8 +120,12 @@ class Comparer:
         are, since programs name a run's folder after the time."""
         counts = Counter[bytes]()
         entries = {}
+        terms = self._baseline.terms
+        paths = [entry.path for entry in result.changes]
+        rebuilt = find_environments(paths, self._baseline.sent, terms.withheld)
         for entry in result.changes:
-            if is_version_control(entry.path) or self._baseline.terms.is_dependency(entry.path):
+            path = entry.path
+            if is_version_control(path) or terms.is_dependency(path) or path in rebuilt:
                 continue
             if self._baseline.get_start(entry.path).kind is Kind.DELETED:
                 pattern = _GENERATED.sub(b"#", entry.path)

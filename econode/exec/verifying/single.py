@@ -6,9 +6,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 
-from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.launch import Launch, describe_cost
-from econode.exec.reporting import has_failed
+from econode.exec.reporting import choose_exit_code
 from econode.exec.single import choose_bid
 from econode.exec.verifying.concluding import Checks, describe, make_summary, open_scratch
 from econode.exec.verifying.recruiting import MakeOwnWitness, Recruiter
@@ -58,6 +57,8 @@ def run_checked(launch: Launch, make_own: MakeOwnWitness | None) -> int:
         runner = Runner(launch.link)
         results = dict(zip(pair, runner.run_all(pair), strict=True))
         with checks.decide(task, runner, results) as verdict:
+            if verdict.winner is not None:  # it also counts if the delivery fails
+                launch.display.summary.exit_code = verdict.results[verdict.winner].outcome.exit_code
             report = _deliver(checks, task, verdict)  # first, since `| head` ends this process
             if verdict.winner is not None:
                 _print_output(launch, verdict, shows_errors=verdict.winner is not first)
@@ -148,7 +149,7 @@ def _finish(launch: Launch, checks: Checks, verdict: Verdict, report: Report) ->
     sentence = describe(verdict)
     exit_code = None
     if verdict.winner is not None:
-        exit_code = display.summary.exit_code = verdict.results[verdict.winner].outcome.exit_code
+        exit_code = verdict.results[verdict.winner].outcome.exit_code
         display.summary.partner = verdict.winner.peer
         display.print_status(f"checked: {sentence}")
     ending = "not confirmed" if exit_code is None else f"exit code {exit_code}"
@@ -166,4 +167,4 @@ def _finish(launch: Launch, checks: Checks, verdict: Verdict, report: Report) ->
         versions = checks.name_versions()
         remedy = f"the output and the files are in {versions}" if versions else ""
         raise Problem(verdict.finding.value, sentence, remedy=remedy)
-    return OWN_FAILURE_EXIT_CODE if has_failed(report) else exit_code
+    return choose_exit_code(exit_code, report)

@@ -623,6 +623,11 @@ def test_files_outside_the_project_are_saved_or_named(user):
     assert all(part in errors for part in ("a.csv", "discarded: /tmp/c.csv", "many: ~/big"))
 
 
+def test_a_refused_result_does_not_hide_the_commands_failure(user):
+    assert "not delivered: out" in user.sh("ln -s /etc out; exit 3", code=3)[1]
+    assert "not delivered: out" in user.type("job", "fetch", user.read_job()["id"], code=3)[1]
+
+
 def test_a_projects_cache_lasts_until_it_is_cleared_or_forgotten(user, tmp_path):
     def is_at_seller():
         return any(mark in x for x in read_files(user.lab.folder / "seller/commands").values())

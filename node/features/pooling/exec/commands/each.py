@@ -180,6 +180,6 @@ class EachRunner:
         report.held = Acceptance(self._launch.packer.shipment.project, self._launch.job).list_held()
         self._display.print_status(f"{line}; {reporter.describe_changes(report)}{remedy}")
         reporter.finish(report, may_ask=not self._launch.options.is_confirmed)
-        if has_failed(report):
+        if has_failed(report) and not failed:
             return OWN_FAILURE_EXIT_CODE
-        return 1 if failed or report.held else 0
+        return 1 if failed or not all(held.is_bound for held in report.held) else 0
