@@ -26,12 +26,12 @@ from msgspec.structs import replace
 
 from econode.exec import returning, transfer
 from econode.exec.checking import explain_no_seller
-from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.display import shorten
 from econode.exec.forwarding import Forwarder
 from econode.exec.launch import Launch, describe_cost
 from econode.exec.link import Seller
 from econode.exec.remote import RemoteCommand
-from econode.exec.reporting import has_failed
+from econode.exec.reporting import choose_exit_code
 from econode.exec.routes import SHOW
 from econode.exec.streaming import RemoteStream
 from econode.folders.baseline import load_baseline, note_delivered, note_unfetched
@@ -54,6 +54,11 @@ _SCANS_MAX = 3
 _PIPE_SECONDS = 1.0
 _GATHER_SECONDS = 0.002
 _INTERRUPTED = 128 + signal.SIGINT
+_MAY_OVERSUBSCRIBE = {
+    "OMPI_MCA_rmaps_base_oversubscribe": "1",
+    "PRTE_MCA_rmaps_default_mapping_policy": ":oversubscribe",
+}
+"""For Open MPI 4 and 5, which count CPUs at each `mpirun`. Borrowed ones may be gone by then."""
 
 
 def run_single(launch: Launch) -> int:
@@ -91,7 +96,7 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
     where = f"will run at {seller.name}" if launch.chain else where
-    terms = _describe_terms(bid.rate, cores, borrows)
+    terms = _describe_terms(bid, cores, borrows)
     parts = [f"job {launch.job} {where} {terms}", launch.auction.explain_win(bid)]
     is_intended = launch.options.on is not None or launch.checker.terms[bid.peer].gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
@@ -144,13 +149,24 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
     return None
 
 
-def _describe_terms(rate: float, cores: int, borrows: bool) -> str:
+def _describe_terms(bid: CommandBid, cores: int, borrows: bool) -> str:
+    rate = bid.rate
     size = format_count(cores, "core")
     price = f"{3_600 * rate * cores:,.0f} credits an hour"
     if borrows and cores > 1:
-        size = f"up to {size}"
+        size = _describe_borrowing(bid)
         price = f"{3_600 * rate:,.0f} credits an hour for each busy one"
     return f"on {size}, for {price if rate else 'free'}"
+
+
+def _describe_borrowing(bid: CommandBid) -> str:
+    """A command counts only the cores that nobody else has reserved at its start."""
+    if bid.wait_s or not bid.free_cores:
+        return f"those of its {bid.cores} cores that are then free"
+    size = "1 core" if bid.free_cores == 1 else f"up to {bid.free_cores} cores"
+    if bid.free_cores < bid.cores:
+        size += f" (others have reserved the rest; --cores {bid.cores} waits for all)"
+    return size
 
 
 def choose_bid(launch: Launch, bids: list[CommandBid]) -> CommandBid:
@@ -193,6 +209,8 @@ def _make_order(
     options = launch.options
     terminals = [] if options.is_detached else launch.display.terminals
     variables = {"PYTHONUNBUFFERED": "1"} if options.is_detached else {}
+    if _borrows(launch, seller.peer):
+        variables |= _MAY_OVERSUBSCRIBE
     columns = rows = 0
     if terminals:
         variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
@@ -456,10 +474,8 @@ def _run_in_foreground(launch: Launch, command: RemoteCommand, order: Order) -> 
         for line in hints.explain_failure(bytes(tail), bool(launch.options.image)):
             display.print_status(line)
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
-    if has_failed(report):
-        return OWN_FAILURE_EXIT_CODE
     if outcome.exit_code is not None:
-        return outcome.exit_code
+        return choose_exit_code(outcome.exit_code, report)
     if forwarder.interrupts:
         return _INTERRUPTED
     raise forwarder.problem or command.find_problem() or seller.make_problem(outcome.failure)
