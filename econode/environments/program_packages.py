@@ -11,7 +11,8 @@ class Toolchain(NamedTuple):
     """A `package` with these `programs`. The command `version` prints that of the package.
 
     A project may choose another version in one of the files `pins`. The package is of little use
-    without its `companions`, which a seller that lacks it will lack, too.
+    without its `companions`, which a seller that lacks it will lack, too. If the package only
+    selects another one, as those of compilers do, the version is that of `selects`.
     """
 
     package: str
@@ -19,6 +20,18 @@ class Toolchain(NamedTuple):
     version: str = ""
     pins: tuple[str, ...] = ()
     companions: tuple[str, ...] = ()
+    selects: str = ""
+
+    @property
+    def versioned(self) -> str:
+        """The package whose version is that of the programs."""
+        return self.selects or self.package
+
+    def list_specs(self, version: str) -> list[str]:
+        """The values of `--with` for a version or its first numbers; empty stands for any."""
+        if not version:
+            return [self.package]
+        return [*[self.package] * bool(self.selects), f"{self.versioned}={version}"]
 
 
 _TOOLCHAINS = (
@@ -38,18 +51,19 @@ _TOOLCHAINS = (
     Toolchain("ninja", "ninja", "ninja --version"),
     Toolchain("ffmpeg", "ffmpeg ffprobe", "ffmpeg -version"),
     Toolchain("pandoc", "pandoc", "pandoc --version"),
-    Toolchain("c-compiler", "cc gcc"),
-    Toolchain("cxx-compiler", "c++ g++"),
-    Toolchain("fortran-compiler", "gfortran"),
-    Toolchain("binutils", "ar as ld ranlib strip"),
-    Toolchain("openmpi", "mpirun mpiexec mpicc"),
-    Toolchain("imagemagick", "convert magick"),
-    Toolchain("graphviz", "dot"),
-    Toolchain("sqlite", "sqlite3"),
-    Toolchain("python", "python3"),
-    Toolchain("gawk", "awk gawk"),
+    # A Mac's gcc is Clang, which refuses this option. Likewise, only Open MPI has `ompi_info`.
+    Toolchain("c-compiler", "cc gcc", "gcc -dumpfullversion", selects="gcc"),
+    Toolchain("cxx-compiler", "c++ g++", "g++ -dumpfullversion", selects="gxx"),
+    Toolchain("fortran-compiler", "gfortran", "gfortran -dumpfullversion", selects="gfortran"),
+    Toolchain("binutils", "ar as ld ranlib strip", "ar --version"),
+    Toolchain("openmpi", "mpirun mpiexec mpicc", "ompi_info --version"),
+    Toolchain("imagemagick", "convert magick", "convert -version"),
+    Toolchain("graphviz", "dot", "dot -V"),
+    Toolchain("sqlite", "sqlite3", "sqlite3 --version"),
+    Toolchain("python", "python3", "python3 --version"),
+    Toolchain("gawk", "awk gawk", "gawk --version"),
     *(
-        Toolchain(name, name)
+        Toolchain(name, name, f"{name} --version")
         for name in ("git", "jq", "curl", "gnuplot", "octave", "pigz", "zstd", "less")
     ),
 )
@@ -59,6 +73,7 @@ _LAUNCHERS = ("uv", "poetry", "pixi", "conda", "mamba", "micromamba")
 _VERSION_SECONDS_MAX = 10
 _PINNED = re.compile(rb"""(?m)^(?:channel *= *["'])?(\d+\.\d+(?:\.\d+)?)""")
 _PIN_BYTES_MAX = 4_096
+_SELLERS_ADVICE = re.compile(r"(--with \S+ )+brings it[^;]*")
 
 
 def find_toolchain(program: str) -> Toolchain | None:
@@ -66,14 +81,40 @@ def find_toolchain(program: str) -> Toolchain | None:
     return next((each for each in _TOOLCHAINS if name in each.programs.split()), None)
 
 
-def suggest_option(program: str) -> str:
-    """A remedy for a missing program; empty unless one is known to help."""
+def suggest_option(program: str, root: str | None = None) -> str:
+    """A remedy for a missing program; empty unless one is known to help.
+
+    A buyer gives its project's `root`, so that the remedy has this machine's versions.
+    """
     if (name := os.path.basename(program)) in _LAUNCHERS and not program.startswith("."):
         return f"install all packages at home, and write `{name} run` only at the command's start"
     if (toolchain := find_toolchain(program)) is None:
         return ""
-    options = " ".join(f"--with {name}" for name in (toolchain.package, *toolchain.companions))
-    return f"{options} brings it from conda-forge"
+    options, versions = advise_options([toolchain.package, *toolchain.companions], root)
+    return f"{options} brings it from conda-forge{versions}"
+
+
+def advise_options(packages: Sequence[str], root: str | None) -> tuple[str, str]:
+    """The options that bring these toolchains, and a remark on this machine's versions, if any."""
+    specs: list[str] = []
+    versions = []
+    for package in packages:
+        toolchain = next(each for each in _TOOLCHAINS if each.package == package)
+        version = "" if root is None else read_home_version(toolchain, root)
+        # conda-forge seldom has a distribution's very patch, and one compiler of each series.
+        specs += toolchain.list_specs(".".join(version.split(".")[: 1 if toolchain.selects else 2]))
+        versions += [f"{toolchain.versioned} {version}"] if version else []
+    remark = f" (you have {', '.join(versions)}; leave out a version that conda-forge lacks)"
+    return " ".join(f"--with {spec}" for spec in specs), remark if versions else ""
+
+
+def add_home_versions(refusals: str, program: str, root: str) -> str:
+    """Replace sellers' advice on a missing program, which cannot know this machine's versions."""
+    if not (find_toolchain(program) and _SELLERS_ADVICE.search(refusals)):
+        return refusals
+    advice = suggest_option(program, root)
+    knows_version = advice != suggest_option(program)
+    return _SELLERS_ADVICE.sub(lambda _: advice, refusals) if knows_version else refusals
 
 
 def add_linker(specs: Sequence[str]) -> list[str]:
@@ -104,5 +145,5 @@ def read_home_version(toolchain: Toolchain, root: str) -> str:
         )
     except (OSError, subprocess.SubprocessError):
         return ""
-    found = re.search(rb"\d+(\.\d+){1,2}", done.stdout + done.stderr)
+    found = re.search(rb"(?<=^less )\d+|\d+(\.\d+){1,2}", done.stdout + done.stderr)
     return found[0].decode() if found else ""

@@ -28,14 +28,15 @@ def offer_toolchain(
     """Return the values for `--with`. Raises Problem if none exists, or the user does not agree."""
     home_version = read_home_version(toolchain, os.fsdecode(consent.widest_root))
     try:
-        spec, version = _choose_version(toolchain.package, home_version, target)
+        specs, version = _choose_version(toolchain, home_version, target)
     except Error as error:
         detail = f"{seller} lacks {program}, and conda-forge does not supply it: {error.detail}"
+        detail += f" (you have {home_version})" if home_version else ""
         raise Problem(error.type, detail, remedy=error.remedy) from None
-    line = f"{seller} lacks {program}; conda-forge has {toolchain.package} {version}"
+    line = f"{seller} lacks {program}; conda-forge has {toolchain.versioned} {version}"
     if home_version:
         line += ", as at home" if version == home_version else f", and you have {home_version}"
-    specs = [spec, *toolchain.companions]
+    specs += toolchain.companions
     if toolchain.companions:
         line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
@@ -58,14 +59,15 @@ def is_remembered(toolchain: Toolchain, consent: Consent) -> bool:
         return history.get(_TOPIC, toolchain.package.encode()) is not None
 
 
-def _choose_version(package: str, wanted: str, target: Target) -> tuple[str, str]:
+def _choose_version(toolchain: Toolchain, wanted: str, target: Target) -> tuple[list[str], str]:
     """The closest version that conda-forge has: how to ask for it, and its full number."""
     numbers = wanted.split(".") if wanted else []
     for length in range(len(numbers), 0, -1):
-        spec = f"{package}={'.'.join(numbers[:length])}"
+        specs = toolchain.list_specs(".".join(numbers[:length]))
         with suppress(Error):  # a shorter number allows more, and the last try names the cause
-            return spec, _read_version(package, describe_tools([spec], target))
-    return package, _read_version(package, describe_tools([package], target))
+            return specs, _read_version(toolchain.versioned, describe_tools(specs, target))
+    specs = toolchain.list_specs("")
+    return specs, _read_version(toolchain.versioned, describe_tools(specs, target))
 
 
 def _read_version(package: str, description: bytes) -> str:
