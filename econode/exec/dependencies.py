@@ -1,26 +1,36 @@
 """Takes along the installed packages of other languages than Python: `econode.project.languages`.
 
-A folder such as node_modules is part of the project's scan. A cache's files go like included ones.
+A folder such as node_modules is part of the project's scan. A cache's files go like included ones,
+and so do the wheels for tox and nox.
 """
 
 import mmap
 import os
 import re
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import closing
 
 from econode.exec.environment import Environment
+from econode.exec.link import explain
 from econode.folders.project import Project
 from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
 from econode.project import languages
+from econode.project.ignoring import Verdict, load_ignore_rules
 from econode.project.target import Target
 
 _FOLDER = b".dependencies"
 """The folder of the caches' files in the manifest of included files."""
+_WHEELS = "/run/dependencies/wheels"
+_WHEEL_VARIABLES = {
+    "PIP_FIND_LINKS": _WHEELS,
+    "PIP_NO_INDEX": "1",
+    "UV_FIND_LINKS": _WHEELS,
+    "UV_OFFLINE": "1",
+}
 _LIBRARY = re.compile(rb"\.(node|so|dylib)(\.\d+)*$")
 
 
@@ -35,26 +45,55 @@ def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
 
 
 def add_caches(environment: Environment, scope: Scope) -> None:
-    """Add what the agreed lock files need. Raises OSError or Problem."""
+    """Add what the agreed lock files need, and the wheels. Raises OSError or Problem."""
     for extra in list_locks(scope.working_folder, scope.root):
         language = languages.find_by_lock(extra.path)
         if not (language and language.cache and scope.allows_dependencies(extra.path)):
             continue
         top = _FOLDER + b"/" + language.name.encode()
-        files = languages.list_cached(extra.path)
-        # The index of hashes is kept for the cache's folder, so all projects share it.
-        with closing(Project(os.path.commonpath(map(os.path.dirname, files.values())))) as cache:
-            for name, typed in files.items():
-                path = top + b"/" + os.fsencode(name)
-                location = os.path.realpath(os.fsencode(typed))
-                entry, _ = cache.read_file(path, location, os.stat(location), lambda _: None)
-                environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
-                environment.entries[path] = entry
-                environment.locations[path] = location
-            cache.save_index(environment.locations)
+        _add_files(environment, top, languages.list_cached(extra.path))
         mounts = ((top + b"/" + x.encode(), target.encode()) for x, target in language.cache.mounts)
         environment.mounts += tuple(x for x in mounts if x[0] in environment.entries)
         environment.variables |= language.cache.variables
+    _add_wheels(environment, scope)
+
+
+def list_runner_folders(scope: Scope) -> list[bytes]:
+    """The folders of tox and nox whose packages go."""
+    named = {*scope.list_paths(ExtraKind.DEPENDENCIES), *scope.list_paths(ExtraKind.INCLUDE)}
+    return sorted(x for x in filter(languages.is_test_runners, named) if not is_ignored(x))
+
+
+def is_ignored(folder: bytes) -> bool:
+    """Whether an ignore file names a folder. Raises Problem."""
+    with explain():
+        return load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is Verdict.IGNORED
+
+
+def _add_wheels(environment: Environment, scope: Scope) -> None:
+    if not (folders := list_runner_folders(scope)):
+        return
+    from econode.project.wheelhouse import make_wheels  # slow to import
+
+    with explain():
+        files = {name: str(x) for folder in folders for name, x in make_wheels(folder).items()}
+    if files:
+        _add_files(environment, _FOLDER + b"/wheels", files)
+        environment.mounts += ((_FOLDER + b"/wheels", _WHEELS.encode()),)
+        environment.variables |= _WHEEL_VARIABLES
+
+
+def _add_files(environment: Environment, top: bytes, files: Mapping[str, str]) -> None:
+    # The index of hashes is kept for the cache's folder, so all projects share it.
+    with closing(Project(os.path.commonpath(map(os.path.dirname, files.values())))) as cache:
+        for name, typed in files.items():
+            path = top + b"/" + os.fsencode(name)
+            location = os.path.realpath(os.fsencode(typed))
+            entry, _ = cache.read_file(path, location, os.stat(location), lambda _: None)
+            environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
+            environment.entries[path] = entry
+            environment.locations[path] = location
+        cache.save_index(environment.locations)
 
 
 def find_unrunnable(shipment: Shipment, target: Target, has_image: bool = False) -> str:

@@ -4,13 +4,14 @@ import os
 import re
 from collections.abc import Iterator
 
-from econode.environments.program_packages import suggest_option
-from econode.exec.including import find_model_cache
+from econode.environments.program_packages import advise_options, suggest_option
+from econode.exec.dependencies import list_runner_folders
 from econode.exec.notices import Notices
 from econode.folders.git_stand_in import SEND_HISTORY, list_repositories
 from econode.folders.scope import ExtraKind, holds_home, is_within
 from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.formats.commands.manifest import list_parents
+from econode.machine.cache_folder import find_model_cache
 from econode.project.filtering import Omission, judge_name
 
 _PATH_WORDS = (
@@ -21,11 +22,14 @@ _MISSING_PROGRAM = re.compile(
     rb"(?m): ([\w.+-]+): (?:command )?not found\r?$|^make\S*: ([\w.+-]+): No such file"
 )
 _MISSING_PARTS = {
-    rb"Can't locate \S+\.pm in @INC": "Perl lacks a module; --with perl has the core ones",
-    rb"CMAKE_(MAKE_PROGRAM is|C(XX)?_COMPILER) not set": "the partner has no tools for CMake;"
-    " --with make --with c-compiler --with cxx-compiler brings them",
+    rb"Can't locate \S+\.pm in @INC": ("Perl lacks a module; {} has the core ones", ["perl"]),
+    rb"CMAKE_(MAKE_PROGRAM is|C(XX)?_COMPILER) not set": (
+        "the partner has no tools for CMake; {} brings them",
+        ["make", "c-compiler", "cxx-compiler"],
+    ),
 }
 _NO_REPOSITORY = re.compile(rb"not a git repository|historystayedhome")
+_NO_PACKAGE = re.compile(rb"No matching distribution found|was not found in the cache")
 _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 
 
@@ -41,24 +45,34 @@ class FailureHints(Notices):
             reasons = self._names.summarize_reasons(causes)
             yield f"the output names what exists here, but did not go: {reasons}"
         if unsent := self._list_unsent_dependencies():
-            options = " ".join(f"--include {self._names.quote(path)}" for path in unsent)
+            options = self._names.list_includes(unsent)
             yield f"your installed packages did not go. To send them: {options}"
+        if _NO_PACKAGE.search(output) and (folders := list_runner_folders(self._scope)):
+            yield (
+                f"the partner has got only the packages in {self._names.list_each(folders)};"
+                " run that environment or session here once, to install the others"
+            )
+        yield from self._explain_missing_programs(output, has_image)
+        if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
+            yield f"git's history did not go. {SEND_HISTORY}"
+        if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
+            options = self._names.list_includes(models)
+            yield f"your cache of Hugging Face did not go. To send it: {options}"
+
+    def _explain_missing_programs(self, output: bytes, has_image: bool) -> Iterator[str]:
+        root = os.fsdecode(self._consent.widest_root)
         if missing := _MISSING_PROGRAM.search(output):
             program = (missing[1] or missing[2]).decode()
             if program in ("docker", "podman"):
                 yield "a partner runs no container engine; --image runs a command in an image"
             elif has_image:
                 yield f"the image has no program {program}"
-            elif remedy := suggest_option(program):
+            elif remedy := suggest_option(program, root):
                 yield f"the partner has no program {program}; {remedy}"
-        for pattern, remedy in _MISSING_PARTS.items():
+        for pattern, (remedy, programs) in _MISSING_PARTS.items():
             if not has_image and re.search(pattern, output):
-                yield remedy
-        if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
-            yield f"git's history did not go. {SEND_HISTORY}"
-        if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
-            options = " ".join(f"--include {self._names.quote(model)}" for model in models)
-            yield f"your cache of Hugging Face did not go. To send it: {options}"
+                options, versions = advise_options(programs, root)
+                yield remedy.format(options) + versions
 
     def _list_unsent_dependencies(self) -> list[bytes]:
         extras = {*self._scan.wanted.values(), *self._consent.proposed} - self._scope.extras

@@ -7,6 +7,7 @@ from econode.folders.scope import is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.messages import INCLUDED_MOUNTS_MAX
+from econode.machine.cache_folder import find_model_cache, find_user_cache, read_path_variable
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 
@@ -16,21 +17,6 @@ _CACHE_VARIABLES = (
 )
 _LOCAL_ZONE = "/etc/localtime"
 _ZONES = "/usr/share/zoneinfo"
-
-
-def _read_path(variable: str, default: bytes = b"") -> bytes:
-    path = os.environb.get(variable.encode()) or default
-    return path and os.path.abspath(os.path.expanduser(path))
-
-
-def _find_user_cache() -> bytes:
-    return _read_path("XDG_CACHE_HOME", b"~/.cache")
-
-
-def find_model_cache() -> bytes:
-    """The folder in which Hugging Face's libraries keep this user's models."""
-    home = _read_path("HF_HOME", _find_user_cache() + b"/huggingface")
-    return _read_path("HF_HUB_CACHE", home + b"/hub")
 
 
 def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
@@ -46,7 +32,7 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
             raise Problem("invalid-request", obstacle, where="--include")
         sources[path] = path
         # The container has a home directory of its own.
-        for folder, there in ((home, b"~"), (_find_user_cache(), b"~/.cache")):
+        for folder, there in ((home, b"~"), (find_user_cache(), b"~/.cache")):
             if is_within(path, folder):
                 sources[there + path.removeprefix(folder.rstrip(b"/"))] = path
     if len(sources) > INCLUDED_MOUNTS_MAX:
@@ -57,7 +43,7 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
 
 def list_cache_variables(shipment: Shipment) -> dict[str, str]:
     """The variables that lead libraries to the included caches."""
-    caches = {name: _read_path(name) for name in _CACHE_VARIABLES}
+    caches = {name: read_path_variable(name) for name in _CACHE_VARIABLES}
     caches["HF_HUB_CACHE"] = find_model_cache()
     included = shipment.scan.included
     variables = {name: os.fsdecode(path) for name, path in caches.items() if path in included}

@@ -15,9 +15,9 @@ from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
+from econode.project.languages import is_test_runners
 
 _OPTIONS_SUGGESTED = 6
-_MISSED_NAMED = 20
 JOBS_NAMED = 5
 
 
@@ -49,6 +49,11 @@ class Notices:
             or (wanted[path] not in answered if path in wanted else path in self._scan.missed)
             or (omission is not Omission.EDITOR and named.get(path) != omission.name.encode())
         }
+        # The packages of tox and nox go without their folder, or have an offer of their own.
+        for extra in self._consent.proposed | self._scope.extras:
+            path = self._scope.to_relative(extra.path)
+            if is_test_runners(extra.path) and shown.get(path) is Omission.ENVIRONMENT:
+                del shown[path]
         proposed = self._consent.proposed - self._scope.extras
         yield from self._describe_left(shown, proposed if is_first else proposed - set(answered))
         self._history.put(topic, {path: why.name.encode() for path, why in shown.items()})
@@ -70,7 +75,9 @@ class Notices:
             if kind is ExtraKind.OUTPUTS:
                 yield f"the setting `outputs` needs your yes on a terminal, or {option}"
             elif kind is ExtraKind.DEPENDENCIES:
-                parts.append(f"the packages that {self._names.show(path)} names")
+                shown = self._names.show(path)
+                source = f"in {shown}" if os.path.isdir(path) else f"that {shown} names"
+                parts.append(f"the packages {source}")
                 options.append(f"--include {self._names.quote(path)}")
             elif kind is not ExtraKind.PACKAGE:  # the environment's own notice names those
                 lead = "the rest of " if kind is ExtraKind.ROOT else ""
@@ -79,10 +86,7 @@ class Notices:
         # A line in the ignore file needs a file's own name, so these are not grouped by folder.
         missed = sorted(path for path in self._scan.missed if left.get(path) is Omission.SECRET)
         if missed:
-            more = len(missed) - _MISSED_NAMED
-            rest = f" and {more:,} more, which --dry-run lists" if more > 0 else ""
-            names = self._names.list_each(missed[:_MISSED_NAMED])
-            parts.append(f"{names}{rest} ({Omission.SECRET.value})")
+            parts.append(f"{self._names.list_each(missed, '--dry-run')} ({Omission.SECRET.value})")
         if others := left.keys() - set(missed):
             parts.append(self._names.summarize_reasons({x: self._explain(x) for x in others}))
         wanted = {path for path in left if path in self._scan.wanted}
@@ -140,11 +144,11 @@ class Notices:
             names = self._names.summarize(list_paths(records))
             folder = self._names.show(f"{RESULTS_FOLDER}/{get_job(records[0].run)}".encode())
             has_source = any(held.is_own_source for held in records)
-            yield (
-                f"missing in this run, since {cause}: {names}. To drop them, delete {folder}."
-                f" To take them: econode job fetch {job} --accept"
-                f" {'PATH' if has_source else self._names.quote(b'')}"
-            )
+            line = f"missing in this run, since {cause}: {names}. To drop them, delete {folder}"
+            if not all(held.is_bound for held in records):
+                place = "PATH" if has_source else self._names.quote(b"")
+                line += f". To take them: econode job fetch {job} --accept {place}"
+            yield line
 
     def _to_path(self, word: bytes) -> bytes:
         """A word of the command or its output, as a scan would name that path."""

@@ -9,6 +9,7 @@ from econode.exec.display import Display
 from econode.exec.link import Link
 from econode.exec.open_job import OpenJob
 from econode.exec.options import Options, read_memory
+from econode.exec.proposing import propose_named
 from econode.folders.consent import Consent
 
 if TYPE_CHECKING:
@@ -17,7 +18,10 @@ if TYPE_CHECKING:
 
 
 def complete_options(options: Options, consent: Consent, display: Display) -> Options:
-    """Apply a launcher such as `uv run`, and the project's settings. Raises Problem."""
+    """Apply a launcher such as `uv run`, and the project's settings. Raises Problem.
+
+    It also proposes to send what the command names.
+    """
     if not options.image:
         options = _resolve_launcher(options, display)
     elif not options.argv:
@@ -25,6 +29,7 @@ def complete_options(options: Options, consent: Consent, display: Display) -> Op
 
         with closing(ImagePacker(options, display)) as images:
             options = images.add_own_command()
+    propose_named(consent, options.argv)
     return _apply_settings(options, consent)
 
 

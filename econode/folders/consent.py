@@ -17,6 +17,7 @@ from econode.folders.repository import find_repository
 from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
 from econode.folders.settings import find_settings
 from econode.problem import Problem
+from econode.project.languages import is_test_runners
 
 SELLERS_TOPIC = "sellers"
 _FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
@@ -41,7 +42,9 @@ class Consent:
             self._resolve(kind, text, working_folder, f"--{kind}") for kind, text in typed
         }
         self.proposed: set[Extra] = set()
-        """The extras that the repository or its settings suggest."""
+        """The extras that the repository, its settings or the command suggest."""
+        self.models: dict[Extra, str] = {}
+        """The names of the cached models among those."""
         self._add_settings()
         self.widest_root = self.make_scope(self.proposed).root
         self._check_paths()
@@ -104,7 +107,7 @@ class Consent:
     def make_scope(self, agreed: Iterable[Extra]) -> Scope:
         """The scope with these extras. Those that the settings no longer propose do not count."""
         extras = self._granted | {
-            extra for extra in agreed if extra in self.proposed or extra.kind in _FOUND_BY_SCANS
+            extra for extra in agreed if extra in self.proposed or _is_found_by_scans(extra)
         }
         roots = (extra.path for extra in extras if extra.kind is ExtraKind.ROOT)
         return Scope(next(roots, self.working_folder), self.working_folder, frozenset(extras))
@@ -166,6 +169,12 @@ class Consent:
 
     def _open_history(self) -> History:
         return History(os.fsdecode(self.widest_root), self.token)
+
+
+def _is_found_by_scans(extra: Extra) -> bool:
+    # The wheels of tox and nox turn pip's index off, so other commands must not get them.
+    is_runners = extra.kind is ExtraKind.DEPENDENCIES and is_test_runners(extra.path)
+    return extra.kind in _FOUND_BY_SCANS and not is_runners
 
 
 def read_sellers(history: History) -> set[str]:

@@ -20,6 +20,7 @@ from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
 from econode.project.environment_secrets import Finding
+from econode.project.languages import is_test_runners
 
 
 @dataclass
@@ -73,6 +74,17 @@ class Surveyor(Scanner):
         self._open_extras = sorted(open_extras, key=lambda extra: -len(extra.path))
         self._files: list[ListedFile] = []
         self.survey = Survey()
+
+    def list_all(self) -> None:
+        super().list_all()
+        for extra in self._open_extras:
+            if extra.kind is ExtraKind.DEPENDENCIES and is_test_runners(extra.path):
+                from econode.project.wheelhouse import list_installed  # slow to import
+
+                for package in list_installed(extra.path).values():
+                    files = package.list_files().values()
+                    self.survey.files[extra] += len(files)
+                    self.survey.sizes[extra] += sum(map(os.path.getsize, files))
 
     def search_tracked(self, make_meter: MakeMeter) -> None:
         """Add the weak matches of secrets to the survey. `list_all` alone reads no file."""

@@ -17,3 +17,20 @@ def find_cache() -> Path:
     if override := os.environ.get(CACHE_VARIABLE):
         return Path(override)
     return Path(os.environ.get("XDG_CACHE_HOME") or os.path.expanduser("~/.cache")) / "econode"
+
+
+def read_path_variable(variable: str, default: bytes = b"") -> bytes:
+    """The absolute path in an environment variable; empty if it is unset, without a default."""
+    path = os.fsencode(os.environ.get(variable, "")) or default
+    return path and os.path.abspath(os.path.expanduser(path))
+
+
+def find_user_cache() -> bytes:
+    """The folder of all programs' caches."""
+    return read_path_variable("XDG_CACHE_HOME", b"~/.cache")
+
+
+def find_model_cache() -> bytes:
+    """The folder in which Hugging Face's libraries keep this user's models."""
+    home = read_path_variable("HF_HOME", find_user_cache() + b"/huggingface")
+    return read_path_variable("HF_HUB_CACHE", home + b"/hub")

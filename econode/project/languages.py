@@ -112,6 +112,8 @@ LANGUAGES = (
     Language("rust", cache=_CARGO),
     Language("go", cache=_GO),
 )
+TEST_RUNNERS = (b".tox", b".nox")
+"""The folders of tox's and nox's environments. Their packages go as wheels: see `wheelhouse`."""
 FOLDER_NAMES = frozenset(os.path.basename(x.folder) for x in LANGUAGES if x.folder)
 
 
@@ -120,6 +122,11 @@ def find_by_folder(path: bytes) -> Language | None:
     return next(
         (x for x in LANGUAGES if x.folder and (b"/" + path).endswith(b"/" + x.folder)), None
     )
+
+
+def is_test_runners(path: bytes) -> bool:
+    """Whether a path names the folder of tox's or nox's environments."""
+    return os.path.basename(path) in TEST_RUNNERS
 
 
 def find_by_lock(location: bytes) -> Language | None:

@@ -227,9 +227,11 @@ def test_many_withheld_files_are_named_as_the_ignore_file_needs_them(tmp_path):
     script = "mkdir tests; for n in $(seq 12); do echo 'pwd = \"Winter24\"' > tests/$n.py; done"
     trip = Trip(tmp_path, script)
     trip.send()
-    names = re.findall(r"tests/\S*py", trip.screen.read())
+    notice = trip.screen.read()
+    assert "and 4 more, which --dry-run lists" in notice
+    names = re.findall(r"tests/\S*py", notice)
     (trip.home / ".econodeignore").write_text("".join(f"!{name}\n" for name in names))
-    assert len(trip.list_sent()) == 12
+    assert len(trip.list_sent()) == 8
 
 
 def test_source_deep_in_a_withheld_folder_is_named_in_every_run(tmp_path):

@@ -13,6 +13,7 @@ import pytest
 
 from econode.exec.asking import Question
 from econode.exec.failure_hints import FailureHints
+from econode.exec.proposing import propose_named
 from econode.exec.reporting import Reporter
 from econode.exec.summary import Summary
 from econode.folders.accepting import Acceptance
@@ -111,6 +112,7 @@ class Trip:
         self.screen = Screen()
         self.project = None
         self.token = ""
+        self.argv = ["sh"]
         self.git_view = GitView.WHOLE
 
     def open_project(self, root):
@@ -124,6 +126,7 @@ class Trip:
         typed = [(ExtraKind(kind), path) for kind, path in options.items()]
         consent = Consent(bytes(self.home / within), typed)
         consent.token = self.token
+        propose_named(consent, self.argv)
         shipment = Question(
             self.screen, consent, {seller: seller}, not self.screen.answer, self.open_project
         ).settle(
@@ -137,7 +140,7 @@ class Trip:
         )
         history = self.project.history
         is_first = note_sellers(history, [seller])
-        self.notices = FailureHints(shipment, consent, ["sh"])
+        self.notices = FailureHints(shipment, consent, self.argv)
         self.screen.lines += self.notices.list_lapsed()
         self.screen.lines += self.notices.list_before_run(consent.read_answers([seller]), is_first)
         keys = list_keys(shipment.entries.values())
