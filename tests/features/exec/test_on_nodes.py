@@ -626,6 +626,9 @@ def test_files_outside_the_project_are_saved_or_named(user):
 def test_a_refused_result_does_not_hide_the_commands_failure(user):
     assert "not delivered: out" in user.sh("ln -s /etc out; exit 3", code=3)[1]
     assert "not delivered: out" in user.type("job", "fetch", user.read_job()["id"], code=3)[1]
+    script = "ln -s /etc out; [ $0 = a ]"
+    text = user.sh(script, "--each", "-", given=b"a\nb\n", code=1)[1]
+    assert "not delivered: out" in text
 
 
 def test_a_projects_cache_lasts_until_it_is_cleared_or_forgotten(user, tmp_path):
