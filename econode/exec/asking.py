@@ -93,7 +93,7 @@ class Question:
         surveyor.search_tracked(partial(make_reading_meter, self._display))
         extras = proposed | ({*survey.wanted.values(), *survey.matches} - answers.keys())
         names = PathNames(scope.root, scope.working_folder)
-        for line in _describe_extras(extras, survey, names, consent.settings_file.name):
+        for line in _describe_extras(extras, survey, names, consent):
             self._display.print_status(f"  with {line}")
         answer = self._display.ask(_choose_words(is_first, extras))
         if is_first and answer not in (YES + _ONLY if extras else YES):
@@ -116,8 +116,10 @@ def _make_refusal() -> Problem:
 
 
 def _describe_extras(
-    extras: set[Extra], survey: Survey, names: PathNames, settings: str
+    extras: set[Extra], survey: Survey, names: PathNames, consent: Consent
 ) -> Iterator[str]:
+    settings = consent.settings_file.name
+
     def measure(chosen: Collection[Extra]) -> str:
         count = sum(survey.files[extra] for extra in chosen)
         return describe_files(count, sum(survey.sizes[extra] for extra in chosen))
@@ -130,7 +132,7 @@ def _describe_extras(
         if extra.kind is ExtraKind.ROOT:
             yield f"the rest of {path} ({measure([extra])})"
         elif extra.kind is ExtraKind.INCLUDE:
-            yield f"{path} ({measure([extra])}), as {settings} asks"
+            yield _describe_include(extra, consent, measure([extra]))
         elif extra.kind is ExtraKind.OUTPUTS:
             yield f"the right to replace and delete any data in {path}, as {settings} asks"
         elif extra.kind is ExtraKind.PACKAGE:
@@ -154,7 +156,14 @@ def _describe_extras(
             link = names.show(paths[extra])
             yield f"{os.fsdecode(extra.path)} ({measure([extra])}), to which {link} links"
     if matches := [path for extra, path in survey.matches.items() if extra in extras]:
-        yield f"these tracked files, which may hold a password or key: {names.list_each(matches)}"
+        listed = names.list_each(matches, "--dry-run")
+        yield f"these tracked files, which may hold a password or key: {listed}"
+
+
+def _describe_include(extra: Extra, consent: Consent, size: str) -> str:
+    if model := consent.models.get(extra):
+        return f"your cached model {model} ({size}), which the command names"
+    return f"{os.fsdecode(extra.path)} ({size}), as {consent.settings_file.name} asks"
 
 
 def _describe_dependencies(path: bytes, names: PathNames, surveyed: str) -> str:

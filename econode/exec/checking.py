@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from econode.environments.captured import Captured
-from econode.environments.program_packages import find_toolchain
+from econode.environments.program_packages import add_home_versions, find_toolchain
 from econode.exec.auction import find_obstacle
 from econode.exec.environment import EnvironmentPacker, read_target
 from econode.exec.link import Seller
@@ -277,6 +277,7 @@ def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem
         # The seller cannot know that a name is a file of the project, and 0.5.0 advises any name.
         if not find_toolchain(program) or os.path.isfile(program):
             reasons = re.sub(r"; (--with \S+ )+brings it[^;]*", "", reasons)
+        reasons = add_home_versions(reasons, program, os.getcwd())
         remedies = [_guess_mistake(program), *(problem.remedy for problem in problems)]
         return Problem(
             "no-seller",

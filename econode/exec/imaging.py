@@ -10,6 +10,7 @@ from econode.exec.asking import describe_files
 from econode.exec.display import YES, Display
 from econode.exec.environment import Environment
 from econode.exec.options import Options
+from econode.exec.paths import join_few
 from econode.folders.consent import Consent
 from econode.folders.scope import Extra, ExtraKind
 from econode.formats.commands.container_paths import REPLACED_ETC_FILES
@@ -115,7 +116,7 @@ class ImagePacker:
         if names := ", ".join(x for x in variables if x not in self._options.variables):
             remedy = "--env NAME=VALUE sends one"
             say(f"these variables of the image stay here, as supposed secrets: {names}. {remedy}")
-        if paths := ", ".join(f"/{os.fsdecode(path)}" for path in files):
+        if paths := join_few([f"/{os.fsdecode(path)}" for path in files]):
             say(f"these files of the image stay here, as supposed secrets: {paths}")
 
     def add_own_command(self) -> Options:

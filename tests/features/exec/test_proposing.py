@@ -61,6 +61,7 @@ def test_a_model_goes_only_after_a_yes_and_only_while_it_is_named(tmp_path, hub)
     trip.screen.answer = "y"
     trip.send()
     assert list_models(trip) == ["gpt2"]
+    assert "with your cached model gpt2 (1 file, 2 bytes)" in trip.screen.read()
     trip.argv = ["train"]
     trip.send()
     assert not list_models(trip)

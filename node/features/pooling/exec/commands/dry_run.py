@@ -6,8 +6,10 @@ from contextlib import closing
 import typer
 
 from econode.exec.asking import describe_files
+from econode.exec.dependencies import list_runner_folders
 from econode.exec.options import Options
 from econode.exec.paths import PathNames
+from econode.exec.proposing import propose_named
 from econode.folders.consent import Consent
 from econode.folders.project import Project
 from econode.folders.surveying import preview_project
@@ -18,6 +20,7 @@ from node.commands.common import make_printable
 
 def print_dry_run(options: Options, consent: Consent) -> int:
     """List the most that any seller gets without a further question."""
+    propose_named(consent, options.argv)
     scopes = [consent.find_scope([seller]) for seller in consent.list_sellers()]
     scope = consent.make_scope(extra for known in scopes for extra in known.extras)
     with closing(Project(os.fsdecode(scope.root), options.variables)) as project:
@@ -25,11 +28,12 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     show = PathNames(scope.root, scope.working_folder).show
     entries = scan.entries | scan.included
     lines = [f"goes   {show(x)}" for x in sorted(entries) if entries[x].kind is not Kind.FOLDER]
+    lines += [f"goes   the packages in {show(x)}, as wheels" for x in list_runner_folders(scope)]
     for path, omission in sorted(scan.left.items()):
         is_asked = omission is Omission.SECRET and path in scan.wanted
         lines.append(f"stays  {show(path)}: {omission.value}{', by a weak sign' * is_asked}")
     lines += [
-        f"asks   {show(path)}: it needs your yes, or --{kind}"
+        f"asks   {show(path)}: it needs your yes, or --{kind.replace('dependencies', 'include')}"
         for kind, path in sorted(consent.proposed - scope.extras)
     ]
     if options.image:
