@@ -92,6 +92,7 @@ nav:
           - reference/files.md
           - reference/native.md
           - reference/environments.md
+          - reference/system.md
           - reference/images.md
           - reference/git.md
           - reference/container.md

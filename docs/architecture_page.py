@@ -10,7 +10,7 @@ FOLDERS = {
     "econode": {
         "base": "formats schemas text machine project",
         "the client; tasks": "client jobs selling",
-        "`exec`": "exec folders environments images",
+        "`exec`": "exec folders environments images system",
         "the Executor": "pool runtime values",
         "MCP, A2A; former names": "gateways legacy",
     },
@@ -25,7 +25,7 @@ FOLDERS = {
         "base": "machine text logger home",
         "network": "links nearby replication",
         "ledger": "ledger consensus audit light",
-        "running work": "agents work native containers folders environments scripts",
+        "running work": "agents work native containers folders systems environments scripts",
         "API": "api routes schemas grants services dashboard",
         "command line": "commands client",
         "operation": "monitoring maintenance",

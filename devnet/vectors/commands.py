@@ -16,6 +16,7 @@ from devnet.vectors.kinds import describe
 from devnet.vectors.places import CLIENT, digest
 from econode.formats.commands import queue_messages as runs
 from econode.formats.commands import steps, streams
+from econode.formats.commands import system_messages as systems
 from econode.formats.commands.manifest import make_key
 from econode.formats.commands.messages import (
     MESSAGE_BYTES_MAX,
@@ -58,6 +59,7 @@ _ENTRY = runs.QueueEntry(
     gpus=0,
     tally=runs.Tally(waiting=1),
 )
+_FILE = systems.ListedFile(make_key(_RECIPE), 7)
 _SHORT_ID = ("run", _RUN[:-1])
 CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (_ORDER, [("argv", []), ("bid", NO_BID - 1), ("bid", BID_MAX + 1), ("rate", -1)]),
@@ -99,6 +101,14 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (steps.FeedStep(_RUN, 7, 0, b"yes\n", is_last=True), [("step", -1)]),
     (steps.Signal(_RUN, 7, 1, "SIGTERM"), [("name", "15")]),
     (steps.StepProgress(True, log=b"\1\0\0\0\3ok\n", exit_code=0), [("exit_code", 256)]),
+    (systems.Stock(systems.SystemPart(b"/usr", _RECIPE)), [("part", [b"/" * 4_096, _RECIPE])]),
+    (systems.Stocked(b"\0\1\0"), []),
+    (systems.AwaitReads(7), [("after", -1)]),
+    (
+        systems.Reads(8, needed=(_FILE,)),
+        [("needed", [[_RECIPE[:-1], 7]]), ("likely", [[_RECIPE, -1]])],
+    ),
+    (systems.Supply([systems.Block(_FILE, 0, b"hello\n")]), [("changed", [[_RECIPE, 1_000_000]])]),
 )
 """A valid message of each type, and values that its fields must not have."""
 _SINGLE_SEGMENT = b"\xa0"

@@ -159,7 +159,7 @@ class SellerChecker:
                 raise refusal
         except Problem as problem:
             is_lack = probe.program and not self._is_refused(bid, replace(probe, program=b""))
-            if is_lack and (advice := self.system.advise([bid.peer])):
+            if is_lack and (advice := self.system.make_advice([bid.peer]).give()):
                 detail = f"{problem.detail}; {advice}"
                 raise Problem(problem.type, detail, remedy=problem.remedy) from None
             raise

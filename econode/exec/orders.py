@@ -80,7 +80,9 @@ class OrderMaker:
     def arrange_absence(self, may_be_off: bool = True) -> None:
         """Cover a detached job, say for how long, and print its id."""
         job = shorten(self._link.job)
-        note_unfetched(self._packer.shipment.project.history, job)
+        history = self._packer.shipment.project.history
+        note_unfetched(history, job)
+        self._checker.system.make_advice(self._packer.environments).save(history, job)
         try:
             lasts_ms = self._link.call(routes.COVER, prefix=self._link.job).lasts_ms
             cover = _describe_cover(lasts_ms)

@@ -97,8 +97,8 @@ class ProjectPacker:
 
     def explain_failure(self, peers: Collection[str], output: bytes = b"") -> Iterator[str]:
         """What the choice of system may have to do with a command's failure at these sellers."""
-        if advice := self._checker.system.advise(peers):
-            yield f"it ran in the partner's system; {advice}"
+        if line := self._checker.system.make_advice(peers).explain_failure():
+            yield line
         if self._system is not None and not self._checker.system.uses.keys().isdisjoint(peers):
             yield from self._system.explain_failure(output)
 

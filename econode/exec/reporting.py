@@ -59,6 +59,8 @@ class Reporter:
         self._project = project
         self._job = job
         self._names = PathNames(os.fsencode(project.folder), working_folder)
+        self._only_counted: set[bytes] = set()
+        """The paths that a list had no room for. `--accept` overwrites no such source code."""
 
     def describe_changes(self, report: Report) -> str:
         deleted = {entry.path for entry in report.applied if entry.kind is Kind.DELETED}
@@ -132,15 +134,16 @@ class Reporter:
         acceptance = Acceptance(self._project, self._job)
         approvable = list_approvable(report.held)
         folder = self._locate_held(report.held)
-        reasons = self._describe_held(report.held)
+        reasons = list(self._describe_held(report.held))
+        sources = {held.entry.path for held in report.held if held.is_own_source}
         if not (approvable and may_ask and self._display.can_ask()):
             line = f"out of date here, and held in {folder}: {'; '.join(reasons)}."
             self._display.print_status(f"{line} {self._advise(report.held)}")
-            acceptance.note_named()
+            acceptance.note_named(self._only_counted & sources)
             return
         for line in (f"held in {folder}:", *(f"  {reason}" for reason in reasons)):
             self._display.print_status(line)
-        acceptance.note_named()
+        acceptance.note_named(self._only_counted & sources)
         if self._ask(approvable, len(approvable) < len(report.held)):
             accepted = acceptance.approve(approvable)
             self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
@@ -192,6 +195,7 @@ class Reporter:
         return self._name(each, {held.entry.path for held in records})
 
     def _name(self, each: set[bytes], paths: set[bytes]) -> str:
+        self._only_counted.update(sorted(each)[NAMES_SHOWN:])
         singly = self._names.list_each(each, f"`econode job fetch {self._job} --json`")
         return ", ".join(filter(None, (singly, self._names.summarize(paths - each))))
 

@@ -23,6 +23,7 @@ from econode.exec.remote import (
 from econode.exec.reporting import Reporter, has_failed
 from econode.exec.routes import LIST, SHOW, SWEEP
 from econode.exec.streaming import RemoteStream, make_stream_number
+from econode.exec.system.answers import explain_detached_failure
 from econode.exec.waiting import await_end
 from econode.folders import undoing
 from econode.folders.accepting import Acceptance
@@ -206,10 +207,20 @@ def show_log(
         return 0
     if line := outcome.describe_ended_programs():
         display.print_status(line)
+    if outcome.exit_code:
+        _advise_system(link, job)
     if outcome.exit_code is None:
         display.print_status(f"the command did not finish: {outcome.failure}")
         return 1 if waits else 0
     return outcome.exit_code if waits else 0
+
+
+def _advise_system(link: Link, job: JobShown) -> None:
+    """Name `--system` if a job that has failed was detached in its seller's system."""
+    if job.detached and (project := _find_project(link, job)):
+        with closing(project):
+            if line := explain_detached_failure(project.history, shorten(job.id)):
+                link.display.print_status_once(line)
 
 
 def _read_inputs(link: Link, job: JobShown) -> "tuple[list[NotedInput], dict[int, str]]":
@@ -357,6 +368,8 @@ def _fetch_one(
         report.held = acceptance.list_held()
         reporter = _summarize(link.display, project, short_id, state, report)
         reporter.finish(report, may_ask=not accepts, repeats=not accepts)
+    if not accepts and (job.command.exit_code if job.command else job.failed):
+        _advise_system(link, job)
     for problem in problems:
         link.display.note_problem(problem)
         _print_problem(link.display, problem)

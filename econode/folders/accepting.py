@@ -43,10 +43,11 @@ class Acceptance:
                 held for unit in self._list_units() for held in unit if self._results.exists(held)
             ]
 
-    def note_named(self) -> None:
-        """Record that the user has been shown all the job's held changes."""
+    def note_named(self, only_counted: Collection[bytes] = ()) -> None:
+        """Record that the user has been shown the job's held changes, except those paths."""
         with self._history.lock_folder():
             unnamed = [held for unit in self._list_units() for held in unit if not held.is_named]
+            unnamed = [held for held in unnamed if held.entry.path not in only_counted]
             for held in unnamed:
                 held.is_named = True
             self._results.save(unnamed)

@@ -114,7 +114,7 @@ class Consent:
 
     def read_answers(self, sellers: Collection[str]) -> dict[Extra, bool]:
         """The extras that were declined for one of these sellers, or agreed to for all."""
-        with closing(self.open_history()) as history:
+        with closing(self._open_history()) as history:
             stored = [
                 history.read_inherited(f"answers {x}") | history.read_inherited(f"matches {x}")
                 for x in sellers
@@ -139,7 +139,7 @@ class Consent:
             keys["matches" if kind in _UNKNOWN_TO_0_5 else "answers"].add(
                 kind.encode() + b" " + path
             )
-        with closing(self.open_history()) as history:
+        with closing(self._open_history()) as history:
             for seller, word in product(sellers, keys):
                 topic = history.own(f"{word} {seller}")
                 unanswered = keys[word] - history.read(topic).keys()
@@ -167,7 +167,7 @@ class Consent:
                 sellers |= read_sellers(history)
         return sellers
 
-    def open_history(self) -> History:
+    def _open_history(self) -> History:
         return History(os.fsdecode(self.widest_root), self.token)
 
 

@@ -22,7 +22,7 @@ _STATE = compile_later(
     rb"|config\.(status|cache|h)|\.ninja_(deps|log)|\.sconsign\.dblite|\.qmake\.stash)$"
     rb"|\.(cmake|ninja|make|mk|d|la|pc)$"
 )
-_CONTAINER_PATH = compile_later(rb"/run/(tools|container|carried|dependencies)/")
+_CONTAINER_PATH = compile_later(rb"/run/(tools|environment|container|carried|dependencies)/")
 _SYSTEM_PATHS = {
     b"CMakeCache.txt": compile_later(
         rb"(?m)(?::FILEPATH|^CMAKE_(?:ROOT|COMMAND):INTERNAL)=(/usr/[^\s;\0]{1,1000})$"

@@ -2,7 +2,6 @@
 
 import os
 import time
-from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
@@ -11,12 +10,12 @@ import msgspec
 
 from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from econode.folders.project import SECRET_SEARCH_BYTES, is_settled
+from econode.folders.scanning import MakeMeter
 from econode.formats.commands.manifest import Entry, Kind, make_key
 from econode.formats.commands.system_messages import BLOCK_BYTES
 from econode.machine.machine_size import count_cores
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets
-from econode.system.listings import MakeMeter
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 from econode.system.screening import holds_secret, is_forced
@@ -81,7 +80,7 @@ class FileIndex:
     def _read_all(self, walk: Walk, paths: list[bytes], make_meter: MakeMeter) -> None:
         if not paths:
             return
-        on_read: Callable[[int], None] = make_meter(sum(walk.files[x].st_size for x in paths))
+        on_read = make_meter(sum(walk.files[x].st_size for x in paths))
         searched = {path for path in paths if self._needs_search(self._part.top + b"/" + path)}
 
         def read_group(start: int) -> int:

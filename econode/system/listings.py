@@ -11,7 +11,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.folders.chunking import cut_bytes
+from econode.folders.scanning import MakeMeter
 from econode.formats.commands.manifest import ENTRIES_MAX, MANIFEST_BYTES_MAX, encode_manifest
 from econode.machine.cache_folder import find_cache
 from econode.machine.machine_size import count_cores
@@ -34,7 +35,6 @@ _FORMAT = 1
 _FILES_PER_PROCESS = 10_000
 _PROCESSES_MAX = 4
 _KEPT_SECONDS = 7 * 86_400
-MakeMeter = Callable[[int], Callable[[int], None]]
 
 
 class Summary(msgspec.Struct, frozen=True):

@@ -19,6 +19,7 @@ _DATABASES = (
 _CONFFILE = re.compile(rb"(?m)^ (/etc/.+) ([0-9a-f]{32})(?: obsolete| remove-on-upgrade)*$")
 _CHECKSUM = re.compile(rb"(?m)^([0-9a-f]{32}) +/?(etc/.+)$")
 _MTREE_FILE = re.compile(rb"(?m)^\.(/etc/\S+) .*\bsha256digest=([0-9a-f]{64})")
+_MTREE_ESCAPE = re.compile(rb"\\([0-3][0-7]{2})")
 _ALGORITHMS = {32: "md5", 40: "sha1", 64: "sha256", 128: "sha512"}
 """By the length of a digest in hexadecimal digits."""
 _RPM_SECONDS_MAX = 300
@@ -72,7 +73,8 @@ class Packages:
             digests.update(_CONFFILE.findall(text))
         for packed in self._read_all("var/lib/pacman/local/*/mtree"):
             with suppress(OSError, EOFError):  # its files then count as the owner's, and stay
-                digests.update(_MTREE_FILE.findall(gzip.decompress(packed)))
+                for path, digest in _MTREE_FILE.findall(gzip.decompress(packed)):
+                    digests[_MTREE_ESCAPE.sub(lambda x: bytes([int(x[1], 8)]), path)] = digest
         return digests
 
     @cached_property

@@ -17,12 +17,25 @@ from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
 from node.features.pooling.exec.archives import UploadedFolder, write_archive
+from node.systems.listing import Listing
 from protocols.runs.series import list_busy_cores
 
 
 def make_manifests():
     entries = [Entry(b"a", Kind.FOLDER), Entry(b"a/b", Kind.FILE, make_key(b"x"), 0o644, 1)]
     return [encode_manifest([*entries, Entry(b"c", Kind.LINK, b"a"), Entry(b"d", Kind.DELETED)])]
+
+
+def make_listings():
+    files = [Entry(b"a/%d" % x, Kind.FILE, make_key(b"%d" % x), 0o644, 1) for x in range(2)]
+    return [encode_manifest([Entry(b"a", Kind.FOLDER, modified_ns=1), *files])]
+
+
+def read_listing(data):
+    listing = Listing(b"", data)
+    for index, entry in enumerate(listing.entries):
+        assert listing.find_index(entry.path) == index
+        listing.list_neighbours(index)
 
 
 def read_message(data):

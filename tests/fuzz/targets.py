@@ -414,6 +414,7 @@ TARGETS: dict[str, Target] = {
     "stored_value": Target(results.read_stored, (values.InvalidValue,), results.make_stored),
     "call_message": Target(decode_call_message, (InvalidBytes,), calls.make_messages),
     "manifest": Target(decode_manifest, (InvalidBytes,), programs.make_manifests),
+    "system_listing": Target(programs.read_listing, (InvalidBytes,), programs.make_listings),
     "uploaded_archive": Target(programs.read_archive, (Problem,), programs.make_archives),
     "image_layer": Target(images.flatten_layer, (BadImage,), images.make_layers),
     "image_archive": Target(images.choose_from_archive, (BadImage,), images.make_archives),

@@ -18,6 +18,10 @@ def commands(
         bool,
         typer.Option("--loop", help="Only an edit, a key's echo and a port; no large folders."),
     ] = False,
+    system: Annotated[
+        bool,
+        typer.Option("--system", help="Only runs in your system; needs debootstrap, TeX and gcc."),
+    ] = False,
     directory: Annotated[
         Path | None,
         typer.Option(metavar="DIR", exists=True, file_okay=False, help="Folder for all files."),
@@ -33,7 +37,10 @@ def commands(
       econode bench exec --loop --rounds 1
     """
     from devnet.bench.report import render
-    from devnet.bench.sharing.exec_figures import measure
+    from devnet.bench.sharing import exec_figures, exec_system
 
-    report = measure(rounds, sizes, directory, loop)
+    if system:
+        report = exec_system.measure(rounds, directory)
+    else:
+        report = exec_figures.measure(rounds, sizes, directory, loop)
     show(report, json, lambda: render(report))

@@ -21,7 +21,7 @@ _PROGRAM = "/bin/true"
 
 def compare_starts(recorder: Recorder, top: Path, rounds: int) -> None:
     (project := top / "in-image").mkdir()
-    options = ["--image", str(_write_archive(top))]
+    options = ["--image", str(write_archive(top))]
     way = Exec(top)
 
     def run(*more: str) -> float:
@@ -36,14 +36,21 @@ def compare_starts(recorder: Recorder, top: Path, rounds: int) -> None:
     recorder.add("a run without an image", "s", [plain for _, plain in pairs])
 
 
-def _write_archive(top: Path) -> Path:
-    """An archive like that of `docker save`, with one program and many random files."""
+def _add_random_files(tar: tarfile.TarFile) -> None:
     libraries = re.findall(r"(/\S+) \(0x", subprocess.check_output(["ldd", _PROGRAM], text=True))
-    with tarfile.open(layer := top / "layer.tar", "w", dereference=True) as tar:
-        for path in (_PROGRAM, *libraries):
-            tar.add(path)
-        for number in range(_FILES):
-            _add(tar, f"usr/share/{number // 100}/{number}", os.urandom(_FILE_BYTES))
+    for path in (_PROGRAM, *libraries):
+        tar.add(path)
+    for number in range(_FILES):
+        _add(tar, f"usr/share/{number // 100}/{number}", os.urandom(_FILE_BYTES))
+
+
+def write_archive(top: Path, root: Path | None = None) -> Path:
+    """An archive like that of `docker save`: of `root`, or of one program and many random files."""
+    with tarfile.open(layer := top / "layer.tar", "w", dereference=root is None) as tar:
+        if root is None:
+            _add_random_files(tar)
+        else:
+            tar.add(root, ".")
     with layer.open("rb") as file:
         layers = {"diff_ids": [f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"]}
     with tarfile.open(archive := top / "image.tar", "w") as tar:

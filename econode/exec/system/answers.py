@@ -1,17 +1,22 @@
 """Remembers for each project and seller whether the user's system may go there.
 
 Only the owner answers. A token reads the same answers, and changes none. They have a topic of
-their own, so no earlier answer and no setting of a project can stand for one.
+their own, so no earlier answer and no setting of a project can stand for one. A `root` is the
+project's widest.
 """
 
+import os
 from collections.abc import Iterable
 from contextlib import closing
 from typing import NamedTuple
 
-from econode.folders.consent import Consent
+import msgspec
+
+from econode.folders.history import History
 
 BASE = b"/"
 """Stands for the base system, where an installation has its real path."""
+_ADVICE_TOPIC = "job system advice"
 _FAILED = b"failed"
 _YES = b"yes"
 _NO = b"no"
@@ -27,19 +32,47 @@ class Answers(NamedTuple):
     """Whether a command of the project has failed in that seller's own system."""
 
 
-def read_answers(consent: Consent, seller: str) -> Answers:
-    with closing(consent.open_history()) as history:
+def read_answers(root: bytes, seller: str) -> Answers:
+    with closing(History(os.fsdecode(root))) as history:
         stored = history.read(name_topic(seller))
     has_failed = stored.pop(_FAILED, None) is not None
     return Answers({path: word == _YES for path, word in stored.items()}, has_failed)
 
 
-def record_answer(consent: Consent, seller: str, paths: Iterable[bytes], is_agreed: bool) -> None:
-    assert not consent.token
-    with closing(consent.open_history()) as history:
+def record_answer(root: bytes, seller: str, paths: Iterable[bytes], is_agreed: bool) -> None:
+    with closing(History(os.fsdecode(root))) as history:
         history.put(name_topic(seller), dict.fromkeys(paths, _YES if is_agreed else _NO))
 
 
-def record_failure(consent: Consent, seller: str) -> None:
-    with closing(consent.open_history()) as history:
-        history.put(name_topic(seller), {_FAILED: b""})
+class Advice(msgspec.Struct, frozen=True):
+    """A job runs in the own system of these `sellers`, which would take the user's instead."""
+
+    root: bytes
+    sellers: list[str]
+    is_for_token: bool
+
+    def give(self) -> str:
+        """Note the job's failure, and return the remedy; nothing if the user has declined it."""
+        declined = (read_answers(self.root, x).by_path.get(BASE) is False for x in self.sellers)
+        if all(declined):
+            return ""
+        with closing(History(os.fsdecode(self.root))) as history:
+            for seller in self.sellers:
+                history.put(name_topic(seller), {_FAILED: b""})
+        if self.is_for_token:
+            return "the owner can let it run in this machine's system, by `econode exec --system`"
+        return "--system runs it in a copy of your own system, with your programs and libraries"
+
+    def explain_failure(self) -> str:
+        remedy = self.give()
+        return remedy and f"it ran in the partner's system; {remedy}"
+
+    def save(self, history: History, job: str) -> None:
+        if self.sellers:
+            history.put(_ADVICE_TOPIC, {job.encode(): msgspec.msgpack.encode(self)})
+
+
+def explain_detached_failure(history: History, job: str) -> str:
+    """The line of a saved `Advice`; empty if the job has none."""
+    stored = history.get(_ADVICE_TOPIC, job.encode())
+    return msgspec.msgpack.decode(stored, type=Advice).explain_failure() if stored else ""

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from econode.environments.choosing import Choice, choose, find_program
 from econode.exec.link import Seller
 from econode.exec.open_job import OpenJob
-from econode.exec.system.answers import BASE, read_answers, record_answer, record_failure
+from econode.exec.system.answers import BASE, Advice, read_answers, record_answer
 from econode.formats.commands.messages import Done
 from econode.formats.commands.revisions import SellerAbilities
 from econode.machine.platforms import MACHINE
@@ -51,6 +51,7 @@ class SystemChooser:
     def __init__(self, job: OpenJob) -> None:
         self._options = job.options
         self._consent = job.consent
+        self._root = job.consent.widest_root
         self._display = job.link.display
         self._variables = os.environ | job.options.variables
         self.uses: dict[str, SystemUse] = {}
@@ -66,14 +67,14 @@ class SystemChooser:
     def installations(self) -> "Installations":
         from econode.system.installations import Installations  # most commands need none
 
-        return Installations(self._variables, self._consent.widest_root)
+        return Installations(self._variables, self._root)
 
     def is_likely(self) -> bool:
         """Whether the system will probably go, before any seller is chosen."""
         if self._options.system is not None or self._options.image or self._options.forgets:
             return bool(self._options.system)
         sellers = self._consent.list_sellers()
-        return any(read_answers(self._consent, x).by_path.get(BASE) for x in sellers)
+        return any(read_answers(self._root, x).by_path.get(BASE) for x in sellers)
 
     def choose(
         self,
@@ -93,7 +94,7 @@ class SystemChooser:
             if is_asked_for:
                 raise seller.make_problem(obstacle, "leave out --system to use its own system")
             return False
-        stored = read_answers(self._consent, bid.peer)
+        stored = read_answers(self._root, bid.peer)
         reason = "the job is detached" if self._options.is_detached else terms.fuse_obstacle
         use = SystemUse(bid, seller.name, reason, stored.by_path)
         if not (self.is_typed or use.answers.get(BASE)):
@@ -147,7 +148,7 @@ class SystemChooser:
         return lambda part: self.is_typed or use.answers.get(part.top, self.may_ask)
 
     def _choose_environment(self, program: str, arguments: Iterable[str] = ()) -> Choice | None:
-        folder, root = map(os.fsdecode, (self._consent.working_folder, self._consent.widest_root))
+        folder, root = map(os.fsdecode, (self._consent.working_folder, self._root))
         return choose(folder, self._variables, program, root, list(arguments))
 
     def _comes_with_environment(self, program: str, path: str) -> bool:
@@ -176,9 +177,10 @@ class SystemChooser:
 
     def record(self, peers: Iterable[str], is_agreed: bool) -> None:
         """Keep the user's answer about all that is open. After a no, check the sellers again."""
+        assert not self._consent.token
         for use in self.list_open(peers):
             paths = use.list_open()
-            record_answer(self._consent, use.bid.peer, paths, is_agreed)
+            record_answer(self._root, use.bid.peer, paths, is_agreed)
             use.answers |= dict.fromkeys(paths, is_agreed)
             if not is_agreed:
                 self.declined[use.bid.peer] = self.uses.pop(use.bid.peer).bid
@@ -186,7 +188,7 @@ class SystemChooser:
 
     def is_agreed(self, peer: str) -> bool:
         """Whether the system may go to a seller that may not have been checked yet."""
-        return bool(read_answers(self._consent, peer).by_path.get(BASE))
+        return bool(read_answers(self._root, peer).by_path.get(BASE))
 
     def stop_asking(self) -> None:
         """From now on, a seller gets only what the user has agreed to for it before."""
@@ -199,15 +201,10 @@ class SystemChooser:
 
     # --- failures ---------------------------------------------------------------------------------
 
-    def advise(self, peers: Collection[str]) -> str:
-        """A remedy for a failure at these sellers; empty unless it may help and is not declined."""
-        if not (advisable := self._advisable.intersection(peers)):
-            return ""
-        for peer in advisable:
-            record_failure(self._consent, peer)
-        if self._consent.token:
-            return "the owner can let it run in this machine's system, by `econode exec --system`"
-        return "--system runs it in a copy of your own system, with your programs and libraries"
+    def make_advice(self, peers: Collection[str]) -> Advice:
+        """The advice for a failure at these sellers."""
+        sellers = sorted(self._advisable.intersection(peers))
+        return Advice(self._root, sellers, bool(self._consent.token))
 
 
 def _find_obstacle(bid: CommandBid, terms: Done) -> str:

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from econode.exec.auction import USUAL_BYTES_PER_SECOND
 from econode.exec.display import format_bytes
+from econode.exec.paths import join_few
 from econode.exec.system.answers import BASE
 from econode.schemas.commands import CommandBid
 from econode.system.listings import PartCache, Summary
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 
 _COMPRESSION = 3
 """Programs and libraries shrink by about this factor."""
-_PATHS_SHOWN = 3
 
 
 def estimate_time(size: int, bid: CommandBid) -> str:
@@ -31,9 +31,7 @@ def estimate_time(size: int, bid: CommandBid) -> str:
 
 
 def name_few(paths: Sequence[bytes]) -> str:
-    more = len(paths) - _PATHS_SHOWN
-    names = ", ".join(map(os.fsdecode, paths[:_PATHS_SHOWN]))
-    return f"{names} and {more:,} more" if more > 0 else names
+    return join_few(list(map(os.fsdecode, paths)), full_list="--dry-run")
 
 
 def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:

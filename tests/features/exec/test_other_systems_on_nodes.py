@@ -14,6 +14,7 @@ from pathlib import Path
 import pytest
 
 from devnet.bench.jobs.lab import Lab
+from devnet.bench.sharing.bare_node import REPLACE_SYSTEM
 from econode.environments.conda_solving import find_channel
 from econode.formats.commands.container_paths import is_system_path
 from econode.machine.package_index import find_uv
@@ -31,13 +32,6 @@ pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]
 
 ARM_LIBRARIES = "/usr/aarch64-linux-gnu"
 EMULATED = f'#!/bin/sh\nexec qemu-aarch64 -cpu cortex-a72 -L {ARM_LIBRARIES} -0 "$0" "$0"3.11 "$@"'
-# /usr/local stays, since the node's own Python may be there.
-REPLACE_SYSTEM = """set -e
-mount --bind /usr/local "$0/usr/local"
-mount --bind "$0/etc/alternatives" /etc/alternatives
-mount --rbind "$0/usr" /usr
-exec "$@"
-"""
 SOURCES = {
     "Makefile": "run: answer\n\t./answer\n",
     "answer.c": '#include <stdio.h>\nint main(void) { puts("42"); }\n',

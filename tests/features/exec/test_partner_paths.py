@@ -1,5 +1,6 @@
 """A run's environments and build state never break the project at home, nor flood the terminal."""
 
+from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
@@ -12,6 +13,8 @@ from econode.exec.reporting import choose_exit_code, has_failed
 from econode.exec.summarizing import perform
 from econode.exec.summary import Summary
 from econode.exec.verifying.results import Comparer
+from econode.folders.accepting import Acceptance
+from econode.folders.project import Project
 from econode.problem import Problem
 from tests.features.exec.trips import Trip, list_holds, read_tree
 
@@ -87,6 +90,17 @@ def test_many_held_files_are_counted_and_the_summary_lists_them(tmp_path):
     assert "and 192 more, which `econode job fetch j0 --json` lists" in text
     assert len(text) < 600
     assert len(trip.screen.summary.held) == 200
+
+
+def test_accepting_all_overwrites_no_source_that_was_only_counted(tmp_path):
+    trip = Trip(tmp_path)
+    sources = [trip.home / f"module_{number}.py" for number in range(10)]
+    for source in sources:
+        source.write_text("mine\n")
+    trip.run("for name in *.py; do echo theirs >$name; done")
+    with closing(Project(str(trip.home))) as project:
+        Acceptance(project, "j0").accept_all()
+    assert [source.read_text() for source in sources] == ["theirs\n"] * 8 + ["mine\n"] * 2
 
 
 def test_no_summary_of_paths_grows_with_their_number():

@@ -3,6 +3,7 @@
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -98,7 +99,7 @@ def user(lab, home, tmp_path):
 
 def test_a_file_travels_when_it_is_read_and_a_replaced_one_travels_again(user):
     read, unread = user.add_file("/usr/share/a/read"), user.add_file("/usr/share/a/unread")
-    out, errors = user.exec("greet", code=125)
+    errors = user.exec("greet", code=125)[1]
     assert "has no program 'greet'" in errors
     assert errors.count("--system") == 1
     assert user.exec("--system", "sh", "-c", "greet; cat /usr/share/a/read")[0] == GREETING + read
@@ -134,9 +135,10 @@ def test_sweeps_checks_and_python_run_in_the_system(user):
     out, errors = user.exec("--check", "cat", "/usr/share/greet/words")
     assert (out, "checked: " in errors) == ("hello\n", True)
     program = """if True:
-        import econode
-        print(econode.run(["greet"], yes=True, system=True, capture_output=True, text=True).stdout)
-        with econode.Workspace() as workspace:
+        from econode import commands
+        from econode.workspace import Workspace
+        print(commands.run(["greet"], yes=True, system=True, capture_output=True, text=True).stdout)
+        with Workspace() as workspace:
             print(workspace.run(["cat", "/usr/share/c/new"], capture_output=True).returncode)
     """
     assert user.run(sys.executable, "-c", program)[0] == f"{GREETING}\n0\n"
@@ -190,7 +192,8 @@ def test_a_no_is_remembered_until_the_owner_types_the_option(user):
 
 def test_a_whole_copy_is_offered_only_for_a_reason(user):
     assert "Send it? " in user.ask(["y"], "--detach", "true")[1]
-    user.exec("false", code=1)
+    job = user.exec("--detach", "false")[0].strip()
+    assert user.run(ECONODE, "job", "logs", "-f", job, code=1)[1].count("--system") == 1
     assert "the whole copy goes first" in user.ask(["n"], "--detach", "true")[1]
 
 
@@ -210,11 +213,11 @@ def test_a_program_that_only_the_seller_has_runs_in_its_system(user):
 
 def test_a_token_can_only_use_the_owners_yes(user):
     with user.lab.connect("buyer") as node:
-        body = {"name": "agent", "may": "submit", "spend": 10_000}
+        body = {"name": "agent", "may": "trade", "limit": 10_000}
         secret = node.ask("POST", "/v1/tokens", body=body)["secret"]
     user.variables["ECONODE_TOKEN"] = secret
     assert "a token cannot send" in user.exec("--system", "greet", code=125)[1]
-    assert user.ask(["y"], "greet")[0] == 125
+    assert user.ask([], "greet")[0] == 125
     del user.variables["ECONODE_TOKEN"]
     user.exec("--system", "true")
     user.variables["ECONODE_TOKEN"] = secret
@@ -287,6 +290,8 @@ def test_without_fuse_a_run_waits_for_the_whole_copy_and_says_why(home, tmp_path
         code, text = user.ask(["y"], "greet")  # the seller is known to lack it
         assert (code, "hello" in text) == (0, True)
         assert "needs all of your system before the start, as its " in text
-        assert " kB, which" in text or " 1." in text  # it has copied its own sh, libc and Python
+        lacking = re.search(r"It lacks ([\d.]+) ([kM])B", text)  # not its own sh, libc and Python
+        whole = sum(x.stat().st_size for x in home.top.rglob("*") if x.is_file())
+        assert float(lacking[1]) * {"k": 1e3, "M": 1e6}[lacking[2]] < whole / 2
         out, errors = user.exec("greet")
         assert (out, "It lacks" in errors) == (GREETING, False)

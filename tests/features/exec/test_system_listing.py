@@ -1,0 +1,225 @@
+"""What the listing of a system admits, and what a seller can get of it."""
+
+import gzip
+import hashlib
+import os
+import shutil
+import threading
+
+import pytest
+
+from econode.exec.link import Seller
+from econode.exec.system.sending import Supplier
+from econode.formats.commands import messages
+from econode.formats.commands.manifest import Kind
+from econode.formats.commands.messages import Done
+from econode.formats.commands.system_messages import BLOCK_BYTES, ListedFile, Reads, Supply
+from econode.system import listings
+from econode.system.installations import Installations
+from econode.system.listings import PartCache
+from econode.system.packages import Packages
+from econode.system.parts import Part, PartKind
+from econode.system.reading import ListedPart
+from tests.features.exec.home_system import TOKEN
+from tests.waiting import wait_until
+
+PASSWORD = 'password = "Tr0ub4dor3x"\n'
+SCRIPT = "#!/bin/sh\n"
+
+
+def write(top, files, mode=0o644):
+    for name, text in files.items():
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).write_bytes(text if isinstance(text, bytes) else text.encode())
+        (top / name).chmod(mode)
+
+
+def md5(text):
+    return hashlib.md5(text.encode()).hexdigest()
+
+
+def list_part(root, name, kind):
+    cache = PartCache(Part(bytes(root / name), kind))
+    return ListedPart(cache, cache.renew(Packages(str(root)), lambda _: lambda _: None))
+
+
+def list_names(part, kind=Kind.FILE):
+    return {os.fsdecode(entry.path) for entry in part.entries if entry.kind is kind}
+
+
+@pytest.fixture
+def root(tmp_path):
+    umask = os.umask(0o022)
+    yield tmp_path / "root"
+    os.umask(umask)
+
+
+class GreedySeller(Seller):
+    """Asks for every index of every listing, and for some that no listing has."""
+
+    def __init__(self, parts, **_):
+        self.parts = parts
+        self.supplies = []
+        self.is_asked = threading.Event()
+        self.has_all = threading.Event()
+
+    def ask_all(self, requests, response_type):
+        for request in requests:
+            if response_type is Done:
+                self.supplies.append(messages.decode(request, Supply))
+                yield Done()
+            elif self.is_asked.is_set():
+                self.has_all.wait(30)
+                yield Reads(1)
+            else:
+                self.is_asked.set()
+                ids = [bytes(24), *(part.id for part in self.parts)]
+                yield Reads(1, tuple(ListedFile(x, index) for x in ids for index in range(100)))
+
+
+def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
+    public = {"usr/bin/tool": "a tool", "usr/local/bin/mine": "my tool", "etc/tool.conf": "plain"}
+    late = dict.fromkeys(("usr/share/link", "usr/share/edit", "usr/lib/folder/a"), "x" * len(TOKEN))
+    late["usr/share/closed"] = "closed later"
+    write(root, public | {name: text.replace("x", name[-1]) for name, text in late.items()})
+    planted = ["etc/environment", "etc/edited.conf", "usr/local/bin/deploy", "usr/share/token"]
+    planted += ["usr/local/etc/a", "usr/local/src/a", "usr/src/a", "home/ann/a", "var/lib/db/a"]
+    write(root, dict.fromkeys(planted, TOKEN))
+    write(root, {"usr/local/share/a.ini": PASSWORD, "usr/local/share/.ssh/config": "Host secret"})
+    write(root, {"usr/share/private": "secret", "etc/private.conf": "secret"}, 0o600)
+    write(root, {"usr/share/closed-folder/a": "secret"})
+    (root / "usr/share/closed-folder").chmod(0o700)
+    (root / "usr/share/to-file").symlink_to(root / "etc/environment")
+    (root / "usr/local/to-folder").symlink_to(root / "home/ann")
+    (root / "etc/to-file").symlink_to(root / "home/ann/a")
+    settings = {"tool": "plain", "edited": "as shipped", "private": "secret"}
+    status = "".join(f" /etc/{name}.conf {md5(text)}\n" for name, text in settings.items())
+    owned = "/usr/bin/tool\n/usr/share/private\n/usr/share/closed-folder/a\n"
+    write(root, {"var/lib/dpkg/status": status, "var/lib/dpkg/info/a.list": owned})
+    kinds = {"usr": "packaged", "etc": "settings", "var": "state", "usr/local": "installation"}
+    monkeypatch.setattr("econode.system.parts.LOCAL", bytes(root / "usr/local"))
+    parts = [list_part(root, name, PartKind(kind)) for name, kind in kinds.items()]
+
+    (root / "usr/share/link").unlink()
+    (root / "usr/share/link").symlink_to(root / "home/ann/a")
+    (root / "usr/share/edit").write_text(TOKEN)
+    (root / "usr/share/closed").chmod(0o600)
+    shutil.rmtree(root / "usr/lib/folder")
+    (root / "usr/lib/folder").symlink_to(root / "home/ann")
+    seller = GreedySeller(parts)
+    monkeypatch.setattr("econode.exec.system.sending.replace", lambda seller, **_: seller)
+    stop = Supplier(seller, parts, None).start()
+    listed = sum(bool(entry.recipe) for part in parts for entry in part.entries)
+    wait_until(
+        lambda: sum(len(x.blocks) + len(x.changed) for x in seller.supplies) == listed, "all", 30
+    )
+    stop.set()
+    seller.has_all.set()
+    got = {block.data.decode() for supply in seller.supplies for block in supply.blocks}
+    assert got == {*public.values(), status}
+    assert sum(len(supply.changed) for supply in seller.supplies) == len(late)
+    assert parts[1].summary.edited == [b"edited.conf"]
+    assert list_names(parts[1], Kind.LINK) == {"mtab"}
+
+
+def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
+    monkeypatch.setenv("LAB_TOKEN", "correct-horse-battery")
+    goes = {"lib/login.py": PASSWORD, "README.md": PASSWORD, "lib/a.so": f"\x7fELF{TOKEN}"}
+    goes |= {"lib/stubs/libcuda.so": "stub", "forced/key.txt": TOKEN}
+    goes["forced/.econodeignore"] = "!key.txt\n"
+    stays = {
+        "bin/login.py": PASSWORD,
+        "lib/key.py": TOKEN,
+        "lib/b.so": "\x7fELFcorrect-horse-battery",
+    }
+    stays |= {"run.sh": PASSWORD, ".env": "A=1", "utf16.txt": TOKEN.encode("utf-16")}
+    unlisted = dict.fromkeys(("lib/libcuda.so.1", "bin/nvidia-smi", ".git/config"), "x")
+    unlisted |= dict.fromkeys(("lib/python3.12/site-packages/a.py", "env/pyvenv.cfg"), "x")
+    write(root / "tool", goes | stays | unlisted)
+    part = list_part(root, "tool", PartKind.INSTALLATION)
+    assert list_names(part) == goes.keys()
+    assert set(map(os.fsdecode, part.summary.withheld)) == stays.keys()
+
+
+@pytest.mark.parametrize("manager", ["dpkg", "ucf", "pacman", "rpm"])
+def test_only_a_packages_unmodified_settings_go(root, manager, monkeypatch):
+    write(root, {"etc/a b/same": "text", "etc/edited": "mine", "etc/own": "text"})
+    names = "/etc/a b/same", "/etc/edited"
+    if manager == "dpkg":
+        write(root, {"var/lib/dpkg/status": "".join(f" {x} {md5('text')}\n" for x in names)})
+    elif manager == "ucf":
+        write(root, {"var/lib/ucf/hashfile": "".join(f"{md5('text')}  {x}\n" for x in names)})
+    sha256 = hashlib.sha256(b"text").hexdigest()
+    if manager == "pacman":
+        lines = (
+            f".{x.replace(' ', chr(92) + '040')} size=4 sha256digest={sha256}\n" for x in names
+        )
+        write(root, {"var/lib/pacman/local/a/mtree": gzip.compress("".join(lines).encode())})
+    elif manager == "rpm":
+        answer = "".join(f"echo '{sha256} {x}'\n" for x in names)
+        write(root, {"bin/rpm": f"{SCRIPT}echo ' /etc'\n{answer}", "var/lib/rpm/a": ""}, 0o755)
+        monkeypatch.setattr(os, "defpath", str(root / "bin"))
+    part = list_part(root, "etc", PartKind.SETTINGS)
+    assert (list_names(part), part.summary.edited) == ({"a b/same"}, [b"edited"])
+
+
+CHANGES = {
+    "overwritten": lambda top: (top / "a/file").write_text("TEXT"),
+    "added": lambda top: (top / "a/new").touch(),
+    "removed": lambda top: (top / "a/file").unlink(),
+    "closed": lambda top: (top / "a").chmod(0o700),
+    "opened": lambda top: (top / "private").chmod(0o644),
+}
+
+
+@pytest.mark.parametrize("files_per_process", [1, 10_000])
+@pytest.mark.parametrize("change", CHANGES)
+def test_any_change_is_noticed_before_a_run(root, change, files_per_process, monkeypatch):
+    monkeypatch.setattr(listings, "_FILES_PER_PROCESS", files_per_process)
+    write(root / "usr", {"a/file": "text", "b/large": bytes(BLOCK_BYTES + 1)})
+    write(root / "usr", {"private": "text"}, 0o600)
+
+    def list_settled():
+        part = list_part(root, "usr", PartKind.PACKAGED)
+        return part if part.cache.find_current() == part.summary else None
+
+    wait_until(list_settled, "a listing whose files are not brand new", 30)
+    before = list_settled()
+    CHANGES[change](root / "usr")
+    assert before.cache.find_current() is None
+    assert list_part(root, "usr", PartKind.PACKAGED).id != before.id
+
+
+def test_only_a_programs_own_folder_is_an_installation(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(home := tmp_path / "ann"))
+    monkeypatch.setattr("econode.system.installations.LOCAL", bytes(tmp_path / "absent"))
+    folders = ["bin", ".local/bin", ".cargo/bin", ".config/tool", "go/bin", "work/tool/bin"]
+    folders += [".nvm/versions/node/v20/bin", ".local/share/pnpm", "julia-1.10/bin"]
+    never = ["", "venv/bin", ".pyenv/shims", ".pyenv/bin", "project/bin"]
+    write(home, {f"{x}/run".lstrip("/"): SCRIPT for x in (*folders, *never)}, 0o755)
+    write(home, {".cargo/bin/rustup": SCRIPT, ".local/lib/node_modules/@a/b/cli.js": SCRIPT}, 0o755)
+    others = ".cargo/lib/a .nvm/versions/node/v20/lib/a julia-1.10/lib/a work/tool/lib/a lib/a"
+    others += " work/tool/.git/HEAD venv/pyvenv.cfg .rustup/toolchains/a notes/a"
+    write(home, dict.fromkeys(others.split(), "text"))
+    (home / ".local/bin/b").symlink_to("../lib/node_modules/@a/b/cli.js")
+    (home / ".local/bin/of-pipx").symlink_to(home / "venv/bin/run")
+    (home / "julia").symlink_to("julia-1.10")
+    search_path = [*folders[:-1], "julia/bin", *never, "notes", "absent"]
+    variables = {"PATH": ":".join([*(str(home / x) for x in search_path), ".", "/usr/bin"])}
+    installations = Installations(variables, bytes(home / "project"))
+    parts = installations.list_parts()
+    found = {os.path.relpath(os.fsdecode(x.top), home): x.kind for x in parts}
+    whole = (
+        ".nvm/versions/node/v20 .local/share/pnpm julia-1.10 .rustup .local/lib/node_modules/@a/b"
+    )
+    expected = dict.fromkeys(folders[:6], PartKind.PROGRAMS)
+    assert found == expected | dict.fromkeys(whole.split(), PartKind.INSTALLATION)
+    assert installations.list_variables(parts) == {
+        "PATH": ":".join([*(str(home / x) for x in search_path[:9]), "/usr/bin", "/bin"]),
+        "RUSTUP_HOME": str(home / ".rustup"),
+    }
+
+
+def test_of_a_shared_folder_only_the_programs_go(root):
+    write(root / "bin", {"tool": SCRIPT, "notes.txt": "private", "folder/tool": SCRIPT}, 0o755)
+    assert list_names(list_part(root, "bin", PartKind.PROGRAMS)) == {"tool"}

@@ -1,0 +1,128 @@
+"""A seller's store of a buyer's system: once, verified, and deleted when nothing names it."""
+
+import os
+from math import inf
+
+import pytest
+
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
+from econode.formats.commands.system_messages import BLOCK_BYTES, Block, ListedFile, SystemPart
+from identity.errors import InvalidSchema
+from node.systems.store import SystemStore
+
+LARGE = os.urandom(BLOCK_BYTES + 10)
+
+
+def cut(data):
+    return [data[start : start + BLOCK_BYTES] for start in range(0, len(data), BLOCK_BYTES)]
+
+
+def make_entry(name, data, modified_ns=10**9):
+    return Entry(name, Kind.FILE, b"".join(map(make_key, cut(data))), 0o644, modified_ns)
+
+
+class Shop:
+    def __init__(self, folder):
+        self.folder = folder
+        self.chunks = {}
+        self.restart()
+
+    def restart(self):
+        self.store = SystemStore(self.folder, lambda keys: [self.chunks[key] for key in keys])
+        self.store.load()
+
+    def adopt(self, *entries):
+        recipe, chunks = cut_bytes(encode_manifest(entries))
+        self.chunks |= chunks
+        return self.store.adopt(SystemPart(b"/usr", recipe))
+
+    def put(self, listing, index, data, numbers=None):
+        blocks = [Block(ListedFile(listing.id, index), *x) for x in enumerate(cut(data))]
+        blocks = blocks if numbers is None else [blocks[number] for number in numbers]
+        self.store.put(blocks, [listing] * len(blocks))
+
+    def list_lacking(self, listing):
+        return list(self.store.list_lacking(listing))
+
+
+@pytest.fixture
+def shop(tmp_path):
+    return Shop(tmp_path / "systems")
+
+
+def test_a_file_counts_once_all_its_blocks_have_come_in_any_order(shop):
+    listing = shop.adopt(make_entry(b"a", LARGE), make_entry(b"copy", LARGE))
+    shop.put(listing, 0, LARGE, [1, 1])
+    assert shop.list_lacking(listing) == [0]
+    with pytest.raises(InvalidSchema, match="not the one that is listed"):
+        shop.put(listing, 0, LARGE[::-1], [0])
+    shop.put(listing, 1, LARGE, [0])
+    assert shop.list_lacking(listing) == []
+
+
+def test_trees_share_the_files_and_keep_each_ones_time(shop):
+    first = shop.adopt(make_entry(b"a", LARGE), make_entry(b"twin", LARGE, 5))
+    shop.put(first, 0, LARGE)
+    with pytest.raises(OSError, match="full"):
+        shop.store.write_tree(first, b"/usr", len(LARGE))
+    tree = shop.store.write_tree(first, b"/usr", 2 * len(LARGE))
+    assert [(tree / x).stat().st_mtime_ns for x in ("a", "twin")] == [10**9, 5]
+    assert (tree / "twin").read_bytes() == LARGE
+    upgraded = shop.adopt(make_entry(b"a", LARGE, 7))
+    new_tree = shop.store.write_tree(upgraded, b"/usr", len(LARGE))
+    assert ((new_tree / "a").stat().st_mtime_ns, tree.exists()) == (7, False)
+    assert len(LARGE) < shop.store.count_bytes() < 1.2 * len(LARGE)
+
+
+def test_a_tree_in_use_is_neither_replaced_nor_changed(shop):
+    old, new = (shop.adopt(make_entry(b"a", b"text", time)) for time in (1, 2))
+    shop.put(old, 0, b"text")
+    tree = shop.store.write_tree(old, b"/usr", 1 << 20)
+    with shop.store.hold([old.id]):
+        shop.store.write_tree(new, b"/usr", 1 << 20)
+        shop.store.evict(inf, [])
+    assert ((tree / "a").stat().st_mtime_ns, (tree / "a").read_bytes()) == (1, b"text")
+
+
+def test_after_a_crash_unsynced_files_are_verified(shop):
+    listing = shop.adopt(make_entry(b"a", LARGE), make_entry(b"b", b"text"))
+    shop.put(listing, 0, LARGE)
+    shop.put(listing, 1, b"text")
+    tree = shop.store.write_tree(listing, b"/usr", 1 << 20)
+    (tree / "a").write_bytes(bytes(len(LARGE)))  # as after a loss of power
+    shop.restart()
+    assert (shop.list_lacking(listing), shop.store.find_tree(listing.id)) == ([0], None)
+    shop.put(listing, 0, LARGE)
+    shop.store.write_tree(listing, b"/usr", 1 << 20)
+    shop.store.sync()
+    size = shop.store.count_bytes()
+    shop.restart()
+    assert (shop.store.find_tree(listing.id), shop.store.count_bytes()) == (tree, size)
+
+
+def test_a_file_goes_with_the_last_listing_that_names_it(shop):
+    old = shop.adopt(make_entry(b"a", LARGE), make_entry(b"b", b"text"))
+    new = shop.adopt(make_entry(b"b", b"text"))
+    shop.put(old, 0, LARGE)
+    shop.put(old, 1, b"text")
+    shop.store.evict(inf, [new.id])
+    assert (shop.list_lacking(old), shop.list_lacking(new)) == ([0], [])
+    shop.store.evict(inf, [])
+    assert shop.store.count_bytes() == 0
+    assert not [path for path in shop.folder.rglob("*") if path.is_file()]
+
+
+def test_a_buyer_cannot_test_guesses_about_files_that_containers_do_not_show(shop, tmp_path):
+    (tmp_path / "guess").write_bytes(b"1234")
+    listing = shop.adopt(make_entry(b"guess", b"1234"))
+    for target in (bytes(tmp_path), b"/usr/.." + bytes(tmp_path)):
+        listing.is_compared[0] = False
+        assert not shop.store.obtain(listing, 0, target)
+    with open("/usr/bin/env", "rb") as file:
+        assert shop.store.obtain(shop.adopt(make_entry(b"env", file.read())), 0, b"/usr/bin")
+
+
+def test_a_listing_must_have_the_folder_of_each_entry(shop):
+    with pytest.raises(InvalidSchema, match="in no listed folder"):
+        shop.adopt(make_entry(b"a/b", b"text"))
