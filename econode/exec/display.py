@@ -11,6 +11,7 @@ from contextlib import contextmanager, suppress
 
 from econode.exec.summary import Summary
 from econode.formats.commands.messages import STDERR, STDOUT
+from econode.formats.commands.system_messages import WAITS_FOR_FILE
 from econode.problem import Problem
 from econode.text.json_text import make_printable
 from econode.text.quantities import format_count
@@ -45,6 +46,7 @@ class Display:
             stream: TerminalFilter() for stream in self.terminals
         }
         self._has_bar = self._is_mid_line = self._is_styled = False
+        self._has_named_wait = False
         self._shown_s = time.monotonic()
         self._printed: set[str] = set()
         self.forward_signal: Callable[[int, float], bool] | None = None
@@ -123,8 +125,15 @@ class Display:
                 self.print_status(text)
 
     def show_phase(self, seller: str, phase: str) -> None:
-        """Say why a command has not begun. A step of its preparation leaves no line behind."""
-        if _PREPARATION_STEP.fullmatch(phase):
+        """Say what a command waits for.
+
+        A step of its preparation leaves no line behind, and only the first awaited file does.
+        """
+        is_repeated_wait = phase.startswith(WAITS_FOR_FILE) and self._has_named_wait
+        self._has_named_wait |= phase.startswith(WAITS_FOR_FILE)
+        if is_repeated_wait:
+            self.show_progress(f"{seller}: {phase}")
+        elif _PREPARATION_STEP.fullmatch(phase):
             self.show_progress(f"{seller}: {phase}", terminal_pause_s=0)
         else:
             self.print_status(f"{seller}: {phase}")

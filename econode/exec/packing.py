@@ -136,7 +136,7 @@ class ProjectPacker:
         if self._options.is_confirmed and packages:
             self._agree_to_packages(recipients, packages)
         self._settle(recipients, self._pack)
-        self._name_other_systems(bids)
+        self._name_other_systems([bid.peer for bid in bids])
         self._checker.needs_git_stand_in = bool(self.shipment.git.programs)
         history = self.shipment.project.history
         size = count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
@@ -169,11 +169,12 @@ class ProjectPacker:
         while system.declined:
             self._checker.check_again(system.declined.popitem()[1])
 
-    def _name_other_systems(self, bids: Sequence[CommandBid]) -> None:
-        others = [x for x in bids if x.peer not in self._checker.system.uses]
-        if 0 < len(others) < len(bids):
-            names = ", ".join(self._checker.make_seller(bid).name for bid in others)
-            self._display.print_status(f"your system does not go to {names}, so results may differ")
+    def _name_other_systems(self, peers: Sequence[str]) -> None:
+        others = [peer for peer in peers if peer not in self._checker.system.uses]
+        if 0 < len(others) < len(peers):
+            names = ", ".join(self._link.make_seller(peer).name for peer in others)
+            line = f"your system does not go to {names}, so the partners' results may differ"
+            self._display.print_status_once(line)
 
     def _settle_image(self, bids: Sequence[CommandBid]) -> None:
         if bids and (images := self._checker.images) is not None:
@@ -255,6 +256,7 @@ class ProjectPacker:
             self._checker.system.stop_asking()
             self._checker.check_again(bid)
         self.environments[bid.peer] = self._pack_environment(bid)
+        self._name_other_systems(list(self.environments))
 
     def note_recipients(self, bids: Sequence[CommandBid]) -> None:
         """Record that admitted sellers may get the project, so that `--forget` reaches them."""

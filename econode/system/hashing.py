@@ -17,8 +17,8 @@ from econode.machine.machine_size import count_cores
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets
 from econode.system.packages import Packages
-from econode.system.parts import Part, PartKind
-from econode.system.screening import holds_secret, is_forced
+from econode.system.parts import Part
+from econode.system.screening import find_source, holds_secret, is_forced, needs_search
 from econode.system.walking import Walk
 
 _THREADS_MAX = 4
@@ -64,11 +64,13 @@ class FileIndex:
             if path in walk.files and known.stamp == make_stamp(walk.files[path])
         }
         self._read_all(walk, [path for path in walk.files if path not in self._known], make_meter)
+        suspect = (path for path, known in self._known.items() if known.has_secret)
+        secret = {path for path in suspect if not is_forced(self._part.top + b"/" + path)}
         entries = []
         withheld = []
         for path, status in walk.files.items():
             known = self._known[path]
-            if known.has_secret and not is_forced(self._part.top + b"/" + path):
+            if path in secret or find_source(path) in secret:
                 withheld.append(path)
                 continue
             modified_ns = max(0, status.st_mtime_ns)
@@ -81,7 +83,10 @@ class FileIndex:
         if not paths:
             return
         on_read = make_meter(sum(walk.files[x].st_size for x in paths))
-        searched = {path for path in paths if self._needs_search(self._part.top + b"/" + path)}
+        prefix = self._part.top + b"/"
+        searched = {
+            path for path in paths if needs_search(self._part, self._packages, prefix + path)
+        }
 
         def read_group(start: int) -> int:
             group = paths[start : start + _FILES_PER_TASK]
@@ -95,11 +100,6 @@ class FileIndex:
                 on_read(size)
         finally:
             threads.shutdown(cancel_futures=True)
-
-    def _needs_search(self, location: bytes) -> bool:
-        if self._part.kind is PartKind.SETTINGS:
-            return not self._packages.has_setting(location)
-        return self._part.kind is not PartKind.PACKAGED or not self._packages.owns(location)
 
     def _read(self, path: bytes, status: os.stat_result, is_searched: bool) -> _Indexed:
         location = self._part.top + b"/" + path

@@ -1,12 +1,14 @@
 """Finds the programs on the PATH that no package manager has installed, and their own folders."""
 
+import glob
 import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 
 from econode.folders.scope import holds_home, is_within
-from econode.formats.commands.container_paths import find_mount_obstacle, is_system_path
+from econode.formats.commands.container_paths import BASE_PARTS, find_part_obstacle, is_system_path
 from econode.project.filtering import is_environment
 from econode.system.parts import LOCAL, Part, PartKind
 
@@ -17,9 +19,10 @@ _PATH_VARIABLES = (
 _UNUSABLE = re.compile(rb"^/(snap|nix|gnu|run|mnt/[a-z]|var/lib/(flatpak|snapd))/|/shims/")
 """Programs there need a service, a store, Windows or a version manager's private state."""
 _NODE_PACKAGE = re.compile(rb".*?/node_modules/(@[^/]+/)?[^/]+")
-_SHARED_IN_HOME = re.compile(
-    rb"\.[^/]+|\.local/(share|lib|opt|state)|Desktop|Documents|Downloads|bin|opt|src"
-)
+_SHARED_IN_HOME = b"""
+    .local/share .local/lib .local/opt .local/state Desktop Documents Downloads bin opt src
+""".split()
+"""Each hidden folder there counts, too."""
 _APPLICATION_IN_HOME = re.compile(rb"\.local/(share|lib|opt)/[^/]+")
 _SIGNS_OF_PREFIX = (b"lib", b"lib64", b"libexec", b"share")
 
@@ -115,8 +118,13 @@ class Installations:
         real = os.path.realpath(folder)
         if real.count(b"/") == 1 or holds_home(real) or os.path.exists(real + b"/.git"):
             return True
-        in_home = os.path.relpath(real, self._home)
-        return is_within(self._project, real) or bool(_SHARED_IN_HOME.fullmatch(in_home))
+        return any(is_within(path, real) for path in (self._project, *self._shared_folders))
+
+    @cached_property
+    def _shared_folders(self) -> list[bytes]:
+        """Their real paths, since ~/.local may be a link to another disk."""
+        names = [*_SHARED_IN_HOME, *glob.glob(b".*", root_dir=self._home)]
+        return [os.path.realpath(self._home + b"/" + name) for name in names]
 
     def _may_go(self, folder: bytes) -> bool:
         return not (_UNUSABLE.search(folder + b"/") or is_within(folder, self._project))
@@ -165,7 +173,8 @@ def _locate(folder: bytes, targets: Sequence[bytes]) -> bytes:
 
 
 def _can_mount(folder: bytes) -> bool:
-    return folder == LOCAL or not find_mount_obstacle(os.fsdecode(folder))
+    path = os.fsdecode(folder)
+    return path not in BASE_PARTS and not find_part_obstacle(path)
 
 
 def _is_of_environment(program: bytes) -> bool:

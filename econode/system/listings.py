@@ -38,7 +38,7 @@ _KEPT_SECONDS = 7 * 86_400
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """What a part holds. The paths in `edited` and `withheld` stay at home; both are relative.
+    """What a part holds. The relative paths in `edited`, `withheld` and `private` stay at home.
 
     `recipe` is that of the listing; empty if the part was only measured.
     """
@@ -49,6 +49,7 @@ class Summary(msgspec.Struct, frozen=True):
     withheld: list[bytes] = []
     recipe: bytes = b""
     plan: str = ""
+    private: list[bytes] = []
 
 
 @cache
@@ -135,7 +136,8 @@ class PartCache:
             size = sum(walk.files[entry.path].st_size for entry in files)
             recipe, _ = cut_bytes(listing)
             plan = f"{os.urandom(8).hex()}.plan"
-            summary = Summary(len(files), size, walk.edited, walk.secret + withheld, recipe, plan)
+            withheld += walk.secret
+            summary = Summary(len(files), size, walk.edited, withheld, recipe, plan, walk.private)
             self._remove(self._folder.glob("*.plan"), unused_s=-1)
             _replace(self._index, index.encode())
             _replace(self.locate(summary), listing)

@@ -50,6 +50,11 @@ class Part(NamedTuple):
     mount_points: tuple[bytes, ...] = ()
 
     @property
+    def name(self) -> bytes:
+        """What the user agrees to. A yes to a folder's programs must not cover all of it."""
+        return self.top + (b"/*" if self.kind is PartKind.PROGRAMS else b"")
+
+    @property
     def targets(self) -> tuple[bytes, ...]:
         return (self.top, *self.aliases)
 

@@ -8,8 +8,10 @@ from functools import cached_property
 import msgspec
 
 from econode.folders.chunking import READ_FLAGS
+from econode.folders.project import SECRET_SEARCH_BYTES
 from econode.formats.commands.manifest import KEY_BYTES, Entry, make_key
 from econode.formats.commands.system_messages import BLOCK_BYTES
+from econode.project.environment_secrets import Secrets
 from econode.system.listings import PartCache, Summary
 
 
@@ -20,6 +22,7 @@ class ListedPart:
         self.cache = cache
         self.summary = summary
         self.id = make_key(summary.recipe)
+        self._secrets = Secrets(os.environ)
 
     @cached_property
     def entries(self) -> list[Entry]:
@@ -39,11 +42,25 @@ class ListedPart:
             self.cache.distrust(self.entries[index].path)
 
     def read_block(self, index: int, number: int) -> bytes | None:
-        """None unless the file is still public, and the block has the digest that was listed."""
+        """None unless the file is still public, and the block has the digest that was listed.
+
+        The file was searched when it was listed, but this command may have other secret variables.
+        """
         key = self.entries[index].recipe[number * KEY_BYTES : (number + 1) * KEY_BYTES]
         with suppress(OSError), open(os.open(self.locate(index), READ_FLAGS), "rb", 0) as file:
             mode = os.fstat(file.fileno()).st_mode
             if stat.S_ISREG(mode) and mode & stat.S_IROTH:
                 block = os.pread(file.fileno(), BLOCK_BYTES, number * BLOCK_BYTES)
-                return block if make_key(block) == key else None
+                is_searched = number * BLOCK_BYTES < SECRET_SEARCH_BYTES
+                if make_key(block) == key and not (is_searched and self._has_secret(index, block)):
+                    return block
         return None
+
+    def _has_secret(self, index: int, block: bytes) -> bool:
+        if not self._secrets.find(block):
+            return False
+        from econode.system.packages import Packages  # slow to import
+        from econode.system.screening import is_forced, needs_search
+
+        location = self.locate(index)
+        return needs_search(self.cache.part, Packages(), location) and not is_forced(location)

@@ -5,13 +5,17 @@ counts only in settings, data and the programs of a `bin` folder, and not in a l
 """
 
 import os
+import re
 
 from econode.project.environment_secrets import Secrets
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import is_key_file
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.secret_files import holds_key, list_weak_matches, to_utf8
+from econode.system.packages import Packages
+from econode.system.parts import Part, PartKind
 
+_BYTE_CODE = re.compile(rb"__pycache__/([^/.]+)\.[^/]*$")
 _PAGES = (b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3")
 _SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
 _COMPILED = (b"\x7fELF", b"!<arch>\n", b"PK\x03\x04")
@@ -24,6 +28,17 @@ def is_forced(location: bytes) -> bool:
     if not os.path.exists(os.path.join(folder, os.fsencode(IGNORE_FILE))):
         return False
     return load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
+
+
+def needs_search(part: Part, packages: Packages, location: bytes) -> bool:
+    if part.kind is PartKind.SETTINGS:
+        return not packages.has_setting(location)
+    return part.kind is not PartKind.PACKAGED or not packages.owns(location)
+
+
+def find_source(path: bytes) -> bytes:
+    """The module of Python's byte code, which holds the same secrets; else the path itself."""
+    return _BYTE_CODE.sub(rb"\1.py", path) if path.endswith(b".pyc") else path
 
 
 def holds_secret(location: bytes, head: bytes, secrets: Secrets) -> bool:

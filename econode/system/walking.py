@@ -34,13 +34,15 @@ class Walk:
     """The paths are relative to the part's top. `entries` are the folders, links and mount points.
 
     `edited` are packages' settings that the owner has changed, and `secret` the folders whose
-    names speak of secrets. Unless it `is_settled`, a later change may not show in the `plan`.
+    names speak of secrets. `private` are an installation's files and folders that not every user
+    may read. Unless it `is_settled`, a later change may not show in the `plan`.
     """
 
     entries: dict[bytes, Entry] = field(default_factory=dict)
     files: dict[bytes, os.stat_result] = field(default_factory=dict)
     edited: list[bytes] = field(default_factory=list)
     secret: list[bytes] = field(default_factory=list)
+    private: list[bytes] = field(default_factory=list)
     plan: Plan = field(default_factory=list)
     is_settled: bool = True
 
@@ -96,20 +98,29 @@ class _Walker:
         return sorted({path.partition(b"/")[0] for path in below})
 
     def _add(self, path: bytes, name: bytes, status: os.stat_result) -> None:
-        if stat.S_ISDIR(status.st_mode):
+        needed = _PUBLIC_FOLDER if stat.S_ISDIR(status.st_mode) else stat.S_IROTH
+        if status.st_mode & needed != needed:
+            if self._is_of_installation(path):
+                self._walk.private.append(path)
+        elif stat.S_ISDIR(status.st_mode):
             self._add_folder(path, name, status)
         elif _GPU_DRIVER.fullmatch(name) and b"/stubs/" not in path:  # those only serve the linker
             return
         elif stat.S_ISLNK(status.st_mode):
             self._walk.entries[path] = Entry(path, Kind.LINK, os.readlink(self._prefix + path))
-        elif stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH:
+        elif stat.S_ISREG(status.st_mode):
             with suppress(PermissionError):
                 if self._admits_file(path, status):
                     self._walk.files[path] = status
 
+    def _is_of_installation(self, path: bytes) -> bool:
+        if self._part.kind is PartKind.PROGRAMS:
+            return is_program(self._prefix + path)
+        return self._part.kind is PartKind.INSTALLATION
+
     def _add_folder(self, path: bytes, name: bytes, status: os.stat_result) -> None:
         kind = self._part.kind
-        if kind is PartKind.PROGRAMS or status.st_mode & _PUBLIC_FOLDER != _PUBLIC_FOLDER:
+        if kind is PartKind.PROGRAMS:
             return
         if name.startswith(b"."):
             if is_key_file(name):

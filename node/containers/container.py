@@ -45,7 +45,7 @@ _SLOWEST_POLL_S = 0.5
 _INIT_PID = 1
 _FROZEN_CPU_S = 1.0
 """The CPU time for each core after which a container that runs during a pause is ended."""
-_STOP_ROUNDS = 8
+_SIGNAL_ROUNDS = 8
 _KILLED = 128 + signal.SIGKILL
 _COMMAND_PID = 2
 """The command's process id inside the container."""
@@ -117,7 +117,11 @@ class Container:
 
     def _kill_all(self) -> None:
         self._processes.kill()
-        if self._spec.supply is not None:  # a process that waits for a file may not die before
+        if self._spec.supply is not None:
+            # A process that waits for a file may not die until the server closes. That gives it an
+            # error, on which it must not act, so its signal cannot wait for the end of process 1.
+            with suppress(*PROCESS_GONE_ERRORS):
+                self._signal_all(signal.SIGKILL)
             self._spec.supply.server.close()
 
     def set_frozen(self, is_frozen: bool) -> None:
@@ -127,7 +131,7 @@ class Container:
         self._is_frozen = is_frozen
         self._frozen_at_cpu_s = None
         if is_frozen:
-            self._stop_all()
+            self._signal_all(signal.SIGSTOP)
             self._lease.release()
             return
         self._lease.hold()
@@ -136,14 +140,14 @@ class Container:
         for pid in sorted(self._processes.list_ids(), reverse=True):
             self._processes.send_signal(pid, signal.SIGCONT)
 
-    def _stop_all(self) -> None:
-        stopped = {_INIT_PID}
-        for _ in range(_STOP_ROUNDS):  # processes may fork meanwhile
-            if not (running := self._processes.list_ids() - stopped):
+    def _signal_all(self, number: int) -> None:
+        reached = {_INIT_PID}
+        for _ in range(_SIGNAL_ROUNDS):  # processes may fork meanwhile
+            if not (running := self._processes.list_ids() - reached):
                 return
             for pid in sorted(running):
-                self._processes.send_signal(pid, signal.SIGSTOP)
-            stopped |= running
+                self._processes.send_signal(pid, number)
+            reached |= running
 
     def send_signal(self, number: int) -> None:
         """Signal the command's process group. SIGCONT does not end a pause."""
@@ -242,7 +246,7 @@ class Container:
                 self._follow_lease()
 
     def _keep_frozen(self) -> None:
-        self._stop_all()
+        self._signal_all(signal.SIGSTOP)
         if self._frozen_at_cpu_s is None:
             self._frozen_at_cpu_s = self._usage.cpu_s
         if self._usage.cpu_s - self._frozen_at_cpu_s > _FROZEN_CPU_S * self._spec.cores:

@@ -235,7 +235,9 @@ class FuseServer:
         return bytes(data)
 
     def _read(self, node: int, read: _Read) -> None:
-        if node in self._waiting:
+        if not self._get_entry(node).content:  # older kernels also read an empty file
+            self._reply(read.number, b"")
+        elif node in self._waiting:
             self._waiting[node].append(read)
         elif not self._answer_reads(node, [read]):
             self._waiting[node] = [read]

@@ -7,11 +7,13 @@ from itertools import count
 from pathlib import Path, PurePosixPath
 
 from econode.formats.commands.container_paths import (
+    BASE_PARTS,
     HIDDEN_FOLDERS,
     HOME,
     REPLACED_ETC_FILES,
     SYSTEM_FOLDERS,
     find_mount_obstacle,
+    find_part_obstacle,
     is_system_path,
     is_within,
 )
@@ -35,8 +37,6 @@ from node.containers.trees import DiskTree, Tree, has_mount_point
 MOUNTS_MAX = 512
 USER_ID = 1_000
 PUBLIC_STATE = ("/var/cache/fontconfig", "/var/lib/texmf", "/var/lib/ghostscript")
-_BASE_PARTS = (*SYSTEM_FOLDERS, "/etc", "/var")
-"""The targets of a buyer's system that are mounted like an image. Its others are installations."""
 _HARDWARE = ("/sys/devices/system/cpu", "/sys/devices/system/node")
 _MASKED = ("/proc/1/mem", "/proc/1/task/1/mem", "/proc/keys", "/proc/cmdline")
 _GENERATED_ETC_FILES = {
@@ -134,11 +134,11 @@ class Layout:
         spec = self._spec
         taken = [spec.path, *(mount.target for mount in _list_mounts(spec))]
         for part, staged in parts.items():
-            if part.target not in _BASE_PARTS and not is_within(part.target, *taken):
+            if part.target not in BASE_PARTS and not is_within(part.target, *taken):
                 self._installations[Mount(Path(staged), part.target)] = part.tree
                 points[part.target] = True
         for part, staged in parts.items():
-            if part.target in _BASE_PARTS:
+            if part.target in BASE_PARTS:
                 self.options += image_mounts.list_options(part.tree, staged, points, part.target)
         for path, target in system.links.items():
             self.options += ["--symlink", target, path]
@@ -273,7 +273,7 @@ def _check_system(system: BuyerSystem) -> None:
         if path not in SYSTEM_FOLDERS[1:] or is_in_the_way or not target or "\0" in target:
             raise RunFailed("crashed", f"a system cannot have a link at {path[:80]!r}")
     for target in targets:
-        if target not in (*_BASE_PARTS, "/usr/local") and (flaw := find_mount_obstacle(target)):
+        if flaw := find_part_obstacle(target):
             raise RunFailed("crashed", flaw)
         if targets.count(target) > 1:
             raise RunFailed("crashed", f"expected one part at {target!r}, got several")

@@ -158,11 +158,16 @@ def _hash_file(path: str) -> bytes:
         return b"".join(map(make_key, blocks))
 
 
+def _is_shown(path: str) -> bool:
+    return is_system_path(path) or is_within(path, *PUBLIC_STATE)
+
+
 @lru_cache(64)
 def _find_shown_folder(folder: str) -> str:
     """The real path of a folder that every container can list; empty for any other."""
-    real = os.path.realpath(folder)
-    if not (is_system_path(real) or is_within(real, *PUBLIC_STATE)):
+    if folder != os.path.normpath(folder) or not _is_shown(folder):
+        return ""
+    if not _is_shown(real := os.path.realpath(folder)):
         return ""
     modes = (path.stat().st_mode for path in (Path(real), *Path(real).parents))
     return real if all(mode & stat.S_IXOTH for mode in modes) else ""
@@ -172,8 +177,9 @@ def _open_shown(path: str, size: int) -> int | None:
     """Open a file of this size, unless that would tell a buyer what its containers cannot see."""
     folder, name = os.path.split(path)
     with suppress(OSError):
-        status = os.lstat(path)
-        is_public = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
-        if is_public and status.st_size == size and (real := _find_shown_folder(folder)):
-            return os.open(f"{real}/{name}", READ_FLAGS)
+        if real := _find_shown_folder(folder):
+            status = os.lstat(f"{real}/{name}")
+            is_public = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
+            if is_public and status.st_size == size:
+                return os.open(f"{real}/{name}", READ_FLAGS)
     return None

@@ -10,9 +10,11 @@ from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from weakref import WeakValueDictionary
 
 import msgspec
 
+from econode.formats.commands.container_paths import find_part_obstacle
 from econode.formats.commands.manifest import ENTRIES_MAX, check_size, split_keys
 from econode.formats.commands.system_messages import Block, SystemPart
 from identity.errors import InvalidBytes, InvalidSchema
@@ -22,6 +24,8 @@ from node.systems.contents import Contents, count_disk_bytes
 from node.systems.listing import Listing, name_content
 
 _LOADED_MAX = 1_000
+_ALIVE_ENTRIES_MAX = 2 * ENTRIES_MAX
+"""An entry takes about 300 bytes of the node's memory."""
 
 
 class _TreeNote(msgspec.Struct, frozen=True):
@@ -42,6 +46,8 @@ class SystemStore:
         self.contents = Contents(folder)
         self._listing_sizes: dict[bytes, int] = {}
         self._loaded: dict[bytes, Listing] = {}
+        self._alive = WeakValueDictionary[bytes, Listing]()
+        """Also those that only runs still use."""
         self._trees: dict[bytes, _TreeNote] = {}
         self._held = Counter[bytes]()
         self._is_open = False
@@ -91,6 +97,8 @@ class SystemStore:
 
     def adopt(self, part: SystemPart) -> Listing:
         """A part's listing, whose chunks the buyer has sent unless it is stored here."""
+        if flaw := find_part_obstacle(os.fsdecode(part.target)):
+            raise InvalidSchema(flaw)
         with self._lock:
             self._open()
             if self.has_listing(part):
@@ -113,7 +121,7 @@ class SystemStore:
             if id_ not in self._listing_sizes:
                 raise InvalidSchema("it no longer has your system's listing; run the command again")
             os.utime(self._locate_listing(id_))
-            listing = self._loaded.pop(id_, None) or self._read_listing(id_)
+            listing = self._alive.get(id_) or self._read_listing(id_)
             self._keep_loaded(listing)
             return listing
 
@@ -126,11 +134,17 @@ class SystemStore:
     def _keep_loaded(self, listing: Listing) -> None:
         """Keep the listings that were used last. Runs go on with those that are dropped."""
         loaded = self._loaded
+        loaded.pop(listing.id, None)
         loaded[listing.id] = listing
         while len(loaded) > _LOADED_MAX or (
             sum(len(x.entries) for x in loaded.values()) > ENTRIES_MAX
         ):
             del loaded[next(iter(loaded))]
+        if listing.id not in self._alive:
+            if sum(len(x.entries) for x in (listing, *self._alive.values())) > _ALIVE_ENTRIES_MAX:
+                loaded.pop(listing.id, None)
+                raise OSError(0, "your running commands have too many different systems; wait")
+            self._alive[listing.id] = listing
 
     # --- files ------------------------------------------------------------------------------------
 

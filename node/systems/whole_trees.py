@@ -13,13 +13,21 @@ from econode.formats.commands.manifest import Entry, Kind, count_bytes
 from node.systems.contents import DISK_BLOCK_BYTES, Contents, count_disk_bytes
 from node.systems.listing import Listing
 
-_NAME_BYTES = 256
+_NAME_BYTES = 512
 """The room that a name and its inode may take."""
+_INLINE_BYTES_MAX = 59
+"""A link with a longer target takes a block."""
+
+
+def _count_frame_bytes(listing: Listing) -> int:
+    """The room for the names, folders and links."""
+    links = sum(x.kind is Kind.LINK and len(x.content) > _INLINE_BYTES_MAX for x in listing.entries)
+    return len(listing.entries) * _NAME_BYTES + (len(listing.children) + links) * DISK_BLOCK_BYTES
 
 
 def estimate_tree_bytes(listing: Listing) -> int:
     """The room that a tree takes besides the contents, unless older trees share them."""
-    total = len(listing.entries) * _NAME_BYTES + len(listing.children) * DISK_BLOCK_BYTES
+    total = _count_frame_bytes(listing)
     versions: dict[bytes, tuple[int, int]] = {}
     for entry in listing.entries:
         version = entry.mode, entry.modified_ns
@@ -30,7 +38,7 @@ def estimate_tree_bytes(listing: Listing) -> int:
 
 def write_tree(listing: Listing, contents: Contents, top: Path, bytes_max: int) -> int:
     """Create the folder `top`, and return the room that it takes. Raises OSError."""
-    total = len(listing.entries) * _NAME_BYTES + len(listing.children) * DISK_BLOCK_BYTES
+    total = _count_frame_bytes(listing)
     prefix = bytes(top) + b"/"
     _make_folder(prefix)
     for entry in listing.entries:

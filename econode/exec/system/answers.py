@@ -15,7 +15,7 @@ import msgspec
 from econode.folders.history import History
 
 BASE = b"/"
-"""Stands for the base system, where an installation has its real path."""
+"""Stands for the base system, where an installation has its `Part.name`."""
 _ADVICE_TOPIC = "job system advice"
 _FAILED = b"failed"
 _YES = b"yes"

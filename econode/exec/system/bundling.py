@@ -4,13 +4,16 @@ import os
 import threading
 import time
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from functools import partial
 
 from econode.exec.display import Meter
 from econode.exec.environment import Environment
 from econode.exec.link import Seller
 from econode.exec.open_job import OpenJob
+from econode.exec.paths import join_few
 from econode.exec.system.choosing import SystemChooser, SystemUse
+from econode.folders.scope import is_within
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.system_messages import (
     LISTINGS_FOLDER,
@@ -74,9 +77,25 @@ class SystemBundle:
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
         variables = self._chooser.installations.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
+        self._check_programs(wanted, use, search_path.split(b":"))
         is_attended = not use.whole_copy_reason
         environment.system = System(tuple(parts), list_root_links(), search_path, is_attended)
         environment.variables = variables | environment.variables
+
+    def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
+        """If a program of an installation stays, the PATH may lead to another of its name."""
+        for part in parts:
+            summary = self._listed[part].summary
+            for path in (part.top + b"/" + x for x in (*summary.withheld, *summary.private)):
+                if needed := next((x for x in use.programs if is_within(x, path)), None):
+                    raise _explain_staying(
+                        needed, path, path[len(part.top) + 1 :] in summary.private
+                    )
+                if names := _list_shadowed(path, folders):
+                    self._display.print_status_once(
+                        f"{os.fsdecode(path)} stays here, so the command finds the system's"
+                        f" {join_few(names)} instead; --dry-run says why"
+                    )
 
     def _name_new_installations(self, use: SystemUse) -> None:
         if new := list(self._chooser.list_new_installations(use)):
@@ -137,6 +156,29 @@ class SystemBundle:
                 f" supposed secrets: {name_few(named)}. To send one, put !NAME into a file"
                 f" {IGNORE_FILE} beside it"
             )
+
+
+def _explain_staying(program: bytes, path: bytes, is_private: bool) -> Problem:
+    cause = "not every user may read" if is_private else "a secret may be in"
+    remedy = f"put !NAME into a file {IGNORE_FILE} beside it"
+    if is_private:
+        remedy = "make its installation readable, by `chmod -R o+rX`"
+    return Problem(
+        "invalid-environment",
+        f"{os.fsdecode(program)} cannot go with your system, since {cause} {os.fsdecode(path)}",
+        remedy=f"{remedy}; or use the partner's system, by --no-system",
+    )
+
+
+def _list_shadowed(path: bytes, folders: list[bytes]) -> list[str]:
+    """The programs at or below a path that are on the PATH, and that /usr/bin has too."""
+    names = [os.path.basename(path)] if os.path.dirname(path) in folders else []
+    for folder in folders:
+        if is_within(folder, path):
+            with suppress(OSError):
+                names += sorted(os.listdir(folder))
+    others = (b"/usr/bin/" + name for name in names)
+    return [os.fsdecode(os.path.basename(x)) for x in others if x != path and os.path.exists(x)]
 
 
 def _describe_withheld(summaries: dict[Part, Summary]) -> str:

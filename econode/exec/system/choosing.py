@@ -33,10 +33,12 @@ class SystemUse:
     """Why the whole copy must go before the start; empty if files can travel as they are read."""
     answers: dict[bytes, bool]
     installations: list["Part"] = field(default_factory=list)
+    programs: set[bytes] = field(default_factory=set)
+    """The real paths of the command's program and of its Python."""
 
     def list_open(self) -> list[bytes]:
         """The paths that the user has not agreed to yet."""
-        paths = (BASE, *(part.top for part in self.installations))
+        paths = (BASE, *(part.name for part in self.installations))
         return [path for path in paths if not self.answers.get(path)]
 
 
@@ -141,11 +143,12 @@ class SystemChooser:
 
         if path:
             self.installations.add_program(path)
+            use.programs.add(os.path.realpath(path))
         use.installations = list(filter(self._admits(use), self.installations.list_parts()))
         return not path or is_covered(path, use.installations)
 
     def _admits(self, use: SystemUse) -> Callable[["Part"], bool]:
-        return lambda part: self.is_typed or use.answers.get(part.top, self.may_ask)
+        return lambda part: self.is_typed or use.answers.get(part.name, self.may_ask)
 
     def _choose_environment(self, program: str, arguments: Iterable[str] = ()) -> Choice | None:
         folder, root = map(os.fsdecode, (self._consent.working_folder, self._root))
@@ -196,8 +199,7 @@ class SystemChooser:
 
     def list_new_installations(self, use: SystemUse) -> Iterator[bytes]:
         """Those that stay only because nobody could be asked."""
-        tops = (part.top for part in self.installations.list_parts())
-        return (top for top in tops if top not in use.answers)
+        return (x.top for x in self.installations.list_parts() if x.name not in use.answers)
 
     # --- failures ---------------------------------------------------------------------------------
 

@@ -35,7 +35,7 @@ def name_few(paths: Sequence[bytes]) -> str:
 
 
 def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:
-    """The absolute paths in one field of the summaries: `edited` or `withheld`."""
+    """The absolute paths in one field of the summaries: `edited`, `withheld` or `private`."""
     return [part.top + b"/" + x for part in summaries for x in getattr(summaries[part], field)]
 
 
@@ -45,7 +45,7 @@ def describe_offer(uses: Sequence["SystemUse"], lead: str) -> Iterator[str]:
     Raises OSError.
     """
     open_paths = {path for use in uses for path in use.list_open()}
-    installations = {x for use in uses for x in use.installations if x.top in open_paths}
+    installations = {x for use in uses for x in use.installations if x.name in open_paths}
     base = list_base_parts() if BASE in open_paths else []
     packages = Packages()
     summaries = {part: PartCache(part).measure(packages) for part in (*base, *installations)}
@@ -58,7 +58,7 @@ def describe_offer(uses: Sequence["SystemUse"], lead: str) -> Iterator[str]:
         yield line
     if installations:
         names = ", ".join(
-            f"{os.fsdecode(part.top)} ({format_bytes(summaries[part].size)})"
+            f"{os.fsdecode(part.name)} ({format_bytes(summaries[part].size)})"
             for part in sorted(installations)
         )
         yield f"{lead}your programs in {names}, without supposed secrets"

@@ -37,7 +37,7 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
     packages = Packages()
     for part in (*base, *installations.list_parts()):
         top = os.fsdecode(part.top)
-        if not (options.system or part in base or part.top in agreed):
+        if not (options.system or part in base or part.name in agreed):
             yield f"asks   {top}: it needs your yes, or --system"
             continue
         summary = _list(part, packages, display)
@@ -47,6 +47,7 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
         yield from (
             f"stays  {top}/{os.fsdecode(x)}: it may hold a secret" for x in summary.withheld
         )
+        yield from (f"stays  {top}/{os.fsdecode(x)}: not all may read it" for x in summary.private)
     yield "stays  the GPU's driver, the kernel's modules, manuals, /usr/src and the rest of /etc"
 
 

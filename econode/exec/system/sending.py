@@ -118,7 +118,7 @@ def _make_supply(batch: list[_Piece]) -> Supply:
     for piece in changed:
         raise Problem(
             "file-changed",
-            "this file of your system has changed since it was listed",
+            "this file of your system has changed since it was listed, or holds a secret",
             where=os.fsdecode(piece.part.locate(piece.index_in_listing)),
             remedy="run the command again; what has arrived is kept",
         )

@@ -3,6 +3,8 @@
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32")
 HIDDEN_FOLDERS = ("/usr/src", "/usr/local/src", "/usr/local/etc", "/usr/local/var")
 """The parts of SYSTEM_FOLDERS that hold the owner's own files. A container sees them empty."""
+BASE_PARTS = (*SYSTEM_FOLDERS, "/etc", "/var")
+"""The parts of a buyer's system that are mounted like an image. Its others are installations."""
 HOME = "/run/container/home"
 REPLACED_ETC_FILES = ("passwd", "group", "hosts", "hostname", "nsswitch.conf", "ld.so.preload")
 """A seller covers these files of an image with its own."""
@@ -19,6 +21,11 @@ def is_within(path: str, *folders: str) -> bool:
 def is_system_path(path: str) -> bool:
     """Whether every container sees the host's file at this normalised path."""
     return is_within(path, *SYSTEM_FOLDERS) and not is_within(path, *HIDDEN_FOLDERS)
+
+
+def find_part_obstacle(path: str) -> str:
+    """Like `find_mount_obstacle`, for a part of a buyer's system."""
+    return "" if path in (*BASE_PARTS, "/usr/local") else find_mount_obstacle(path)
 
 
 def find_mount_obstacle(path: str) -> str:

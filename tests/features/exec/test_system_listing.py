@@ -133,6 +133,7 @@ def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
         "lib/b.so": "\x7fELFcorrect-horse-battery",
     }
     stays |= {"run.sh": PASSWORD, ".env": "A=1", "utf16.txt": TOKEN.encode("utf-16")}
+    stays["lib/__pycache__/key.cpython-312.pyc"] = "compiled"
     unlisted = dict.fromkeys(("lib/libcuda.so.1", "bin/nvidia-smi", ".git/config"), "x")
     unlisted |= dict.fromkeys(("lib/python3.12/site-packages/a.py", "env/pyvenv.cfg"), "x")
     write(root / "tool", goes | stays | unlisted)
@@ -218,6 +219,27 @@ def test_only_a_programs_own_folder_is_an_installation(tmp_path, monkeypatch):
         "PATH": ":".join([*(str(home / x) for x in search_path[:9]), "/usr/bin", "/bin"]),
         "RUSTUP_HOME": str(home / ".rustup"),
     }
+
+
+@pytest.mark.parametrize("real", ["disk/me/dotlocal", "ann/dotfiles/.local"])
+def test_a_shared_folder_behind_a_link_is_no_installation(tmp_path, monkeypatch, real):
+    monkeypatch.setenv("HOME", str(home := tmp_path / "ann"))
+    write(tmp_path / real, {"bin/tool": SCRIPT, "share/diary.txt": "private"}, 0o755)
+    home.mkdir(exist_ok=True)
+    (home / ".local").symlink_to(tmp_path / real)
+    parts = Installations({"PATH": f"{home}/.local/bin"}, b"/project").list_parts()
+    assert [x.name for x in parts if x.top != b"/usr/local"] == [bytes(tmp_path / real / "bin/*")]
+
+
+def test_a_secret_variable_that_is_newer_than_the_listing_counts(root, monkeypatch):
+    write(root / "tool", {"notes": "it is correct-horse-battery"})
+    before = list_part(root, "tool", PartKind.INSTALLATION)
+    assert before.read_block(0, 0)
+    monkeypatch.setenv("LAB_TOKEN", "correct-horse-battery")
+    after = ListedPart(before.cache, before.summary)
+    assert after.read_block(0, 0) is None
+    after.distrust(0)
+    assert list_part(root, "tool", PartKind.INSTALLATION).summary.withheld == [b"notes"]
 
 
 def test_of_a_shared_folder_only_the_programs_go(root):

@@ -180,6 +180,15 @@ def test_the_first_question_offers_the_system_and_a_new_installation_asks_again(
     assert user.exec("sh", "-c", "command -v other || echo stayed")[0] == "stayed\n"
 
 
+def test_a_program_that_stays_is_not_silently_replaced(user, tmp_path):
+    (folder := tmp_path / "ann/bin").mkdir(parents=True)
+    (folder / "greet").write_text("#!/bin/sh\necho mine\n")
+    (folder / "greet").chmod(0o700)
+    user.variables["PATH"] = f"{folder}:{user.variables['PATH']}"
+    assert "not every user may read" in user.exec("--system", "greet", code=125)[1]
+    assert "finds the system's greet instead" in user.exec("sh", "-c", "greet")[1]
+
+
 def test_a_no_is_remembered_until_the_owner_types_the_option(user):
     code, text = user.ask(["o"], "greet")
     assert (code, "has no program 'greet'" in text, "--system" in text) == (125, True, False)

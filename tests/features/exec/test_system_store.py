@@ -2,6 +2,7 @@
 
 import os
 from math import inf
+from unittest.mock import Mock
 
 import pytest
 
@@ -9,7 +10,9 @@ from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from econode.formats.commands.system_messages import BLOCK_BYTES, Block, ListedFile, SystemPart
 from identity.errors import InvalidSchema
+from node.features.pooling.exec.lazy_files import LazyFiles, LazyPart, Wants
 from node.systems.store import SystemStore
+from tests.waiting import until
 
 LARGE = os.urandom(BLOCK_BYTES + 10)
 
@@ -72,7 +75,7 @@ def test_trees_share_the_files_and_keep_each_ones_time(shop):
     upgraded = shop.adopt(make_entry(b"a", LARGE, 7))
     new_tree = shop.store.write_tree(upgraded, b"/usr", len(LARGE))
     assert ((new_tree / "a").stat().st_mtime_ns, tree.exists()) == (7, False)
-    assert len(LARGE) < shop.store.count_bytes() < 1.2 * len(LARGE)
+    assert len(LARGE) < shop.store.count_bytes() < 1.3 * len(LARGE)
 
 
 def test_a_tree_in_use_is_neither_replaced_nor_changed(shop):
@@ -116,11 +119,61 @@ def test_a_file_goes_with_the_last_listing_that_names_it(shop):
 def test_a_buyer_cannot_test_guesses_about_files_that_containers_do_not_show(shop, tmp_path):
     (tmp_path / "guess").write_bytes(b"1234")
     listing = shop.adopt(make_entry(b"guess", b"1234"))
-    for target in (bytes(tmp_path), b"/usr/.." + bytes(tmp_path)):
-        listing.is_compared[0] = False
-        assert not shop.store.obtain(listing, 0, target)
+    assert not shop.store.obtain(listing, 0, bytes(tmp_path))
+    (tmp_path / "link").symlink_to("/usr/bin")
     with open("/usr/bin/env", "rb") as file:
-        assert shop.store.obtain(shop.adopt(make_entry(b"env", file.read())), 0, b"/usr/bin")
+        listing = shop.adopt(make_entry(b"env", file.read()))
+    for target in (bytes(tmp_path / "link"), b"/usr/../usr/bin"):
+        assert not shop.store.obtain(listing, 0, target)
+        listing.is_compared[0] = False
+    assert shop.store.obtain(listing, 0, b"/usr/bin")
+
+
+@pytest.mark.parametrize("target", [b"/usr\0", b"/home/ann/../../usr", b"usr", b"/proc", b"/\xff"])
+def test_a_part_needs_a_path_at_which_it_could_be_mounted(shop, target):
+    with pytest.raises(InvalidSchema, match="expected"):
+        shop.store.adopt(SystemPart(target, b""))
+
+
+def test_long_links_count_as_the_disk_counts_them(shop):
+    links = [Entry(b"%03d" % number, Kind.LINK, b"x" * 100) for number in range(500)]
+    tree = shop.store.write_tree(shop.adopt(*links), b"/usr", 1 << 30)
+    assert shop.store.count_bytes() >= sum(512 * x.lstat().st_blocks for x in tree.iterdir())
+
+
+def test_the_listings_of_running_commands_are_bounded_together(shop, monkeypatch):
+    monkeypatch.setattr("node.systems.store._ALIVE_ENTRIES_MAX", 2)
+    monkeypatch.setattr("node.systems.store._LOADED_MAX", 1)
+    used = [shop.adopt(make_entry(name, b"text")) for name in (b"a", b"b")]
+    with pytest.raises(OSError, match="too many different systems"):
+        shop.adopt(make_entry(b"c", b"text"))
+    used.clear()
+    assert shop.adopt(make_entry(b"c", b"text"))
+
+
+async def test_a_file_is_asked_for_again_until_it_has_come(shop, nursery, monkeypatch):
+    """Its first blocks may have been lost, or another run's request may have failed."""
+    listing = shop.adopt(make_entry(b"a", LARGE))
+    wants, run, asked = Wants(), Mock(phase=""), []
+
+    async def make_room(size):
+        assert size
+
+    def announce():
+        if reads := wants.list_after(asked[-1].number if asked else 0):
+            asked.append(reads)
+
+    files = LazyFiles(run, [LazyPart(listing, b"/opt/a")], shop.store, wants, make_room, announce)
+    for name in ("_ASK_AGAIN_SECONDS", "_NOTICE_SECONDS"):
+        monkeypatch.setattr(f"node.features.pooling.exec.lazy_files.{name}", 0.01)
+    files._note_miss(0, 0)
+    nursery.start_soon(files.watch)
+    await until(lambda: len(asked) > 2)
+    assert {reads.needed for reads in asked} == {(ListedFile(listing.id, 0),)}
+    run.set_phase.assert_called_with("it waits for a file of your system: /opt/a/a")
+    shop.put(listing, 0, LARGE)
+    files.note_arrivals()
+    assert wants.list_after(0) is None
 
 
 def test_a_listing_must_have_the_folder_of_each_entry(shop):

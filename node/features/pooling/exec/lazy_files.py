@@ -15,15 +15,21 @@ from typing import NamedTuple
 
 import trio
 
-from econode.formats.commands.system_messages import READS_AT_ONCE, ListedFile, Reads
+from econode.formats.commands.system_messages import (
+    READS_AT_ONCE,
+    WAITS_FOR_FILE,
+    ListedFile,
+    Reads,
+)
 from econode.selling.calling import RunFailed
 from node.containers.fuse import FuseServer
 from node.features.pooling.runs.hosted import HostedRun
 from node.systems.listing import Listing
 from node.systems.store import SystemStore
 
-WAITS_FOR_FILE = "it waits for a file of your system"
 _NOTICE_SECONDS = 1.0
+_ASK_AGAIN_SECONDS = 5.0
+"""Blocks may be lost, as in a restart. The buyer ignores a request for what is still under way."""
 _to_thread = trio.to_thread.run_sync
 
 
@@ -86,7 +92,7 @@ class LazyFiles:
         self._announce = announce
         self._misses: list[tuple[int, int]] = []
         self._awaited: dict[ListedFile, LazyPart] = {}
-        self._waiting_since = math.inf
+        self._waiting_since = self._ask_again_at = math.inf
         self._seen_folders: set[tuple[bytes, bytes]] = set()
         self._failure = ""
         self._news = trio.Event()
@@ -115,7 +121,7 @@ class LazyFiles:
                 self._news.set()
 
     def fail_if_waiting(self, file: ListedFile, reason: str) -> None:
-        if part := self._awaited.get(file):
+        if part := self._awaited.pop(file, None):
             self._failure = f"{_name(part, file.index)} of your system cannot be read: {reason}"
             self._news.set()
 
@@ -139,8 +145,22 @@ class LazyFiles:
                     self._failure = f"{name} of your system cannot be read: {error.strerror}"
                     break
             self.check()
-            with trio.move_on_at(self._show_wait()):
+            with trio.move_on_at(min(self._show_wait(), self._ask_again())):
                 await self._news.wait()
+
+    def _ask_again(self) -> float:
+        """Returns the time at which this must be called next."""
+        now = trio.current_time()
+        if now >= self._ask_again_at:
+            self._ask_again_at = math.inf
+            for file in self._awaited:
+                self._wants.add(file, is_needed=True)
+            self._announce()
+        if self._awaited:
+            self._ask_again_at = min(self._ask_again_at, now + _ASK_AGAIN_SECONDS)
+        else:
+            self._ask_again_at = math.inf
+        return self._ask_again_at
 
     def _show_wait(self) -> float:
         """Set the run's phase. Returns the time at which that must be done again."""
@@ -176,7 +196,8 @@ class LazyFiles:
     async def _list_lacking(self, part: LazyPart, indexes: Sequence[int]) -> list[int]:
         """Those of the files that neither the store nor this machine's own system has."""
         store = self._store
-        await self._make_room(store.count_needed_bytes((part.listing, x) for x in indexes))
+        files = [(part.listing, index) for index in indexes]
+        await self._make_room(await _to_thread(store.count_needed_bytes, files))
         return await _to_thread(
             lambda: [x for x in indexes if not store.obtain(part.listing, x, part.target)]
         )

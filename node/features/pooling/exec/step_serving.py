@@ -252,7 +252,7 @@ class StepServer:
             await trio.sleep(_FIRST_POLL_SECONDS)
             return StepProgress(True, self._sales.explain_wait(run))
         is_frozen = run.state is RunState.FROZEN
-        phase = self._sales.explain_wait(run) if is_frozen else ""
+        phase = self._sales.explain_wait(run) if is_frozen else run.phase
         progress = StepProgress(True, phase, log, exit_code)
         if exit_code is None or poll.known_changes is None or not host.order.idle_s:
             return progress

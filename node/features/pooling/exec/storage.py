@@ -49,6 +49,8 @@ from protocols.runs.chains import lay_over
 COMMANDS_MAX = 2 * WAITING_MAX
 """The most commands that are kept for one buyer."""
 _RESERVE_BYTES = 1 << 30
+_OUTPUT_BYTES_MIN = 8 << 30
+"""Idle systems make way if a run would have less room than this."""
 _SWEEP_SECONDS = 3_600.0
 _RECENT_SECONDS = 60.0
 _SYSTEM_KEPT_SECONDS = 30 * 86_400
@@ -365,14 +367,23 @@ class CommandStorage:
 
     async def clear_for_outputs(self, space: Space) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
-        cached = sum(x.count_bytes() - x.systems.count_bytes() for x in self.spaces.values())
+        spaces = self.spaces.values()
+        cached = sum(other.count_bytes() - other.systems.count_bytes() for other in spaces)
+        least = min(_OUTPUT_BYTES_MIN, sum(other.systems.count_bytes() for other in spaces))
         if (
-            self.count_free_bytes(space) < cached
+            self.count_free_bytes(space) < max(cached, least)
             and time.time() > self._last_cleared_at + _RECENT_SECONDS
         ):
             self._last_cleared_at = time.time()
             await self._evict_until(space, cached)
+            await self._evict_systems_until(space, least)
         return self.count_free_bytes(space)
+
+    async def _evict_systems_until(self, space: Space, size: int) -> None:
+        """This comes last, since a system is slow to send again."""
+        for other in sorted(self.spaces.values(), key=lambda other: other.last_used_at):
+            if size > self.count_free_bytes(space):
+                await other.evict_systems(_SWEEP_SECONDS)
 
     async def _evict_until(self, space: Space, size: int) -> None:
         others = sorted(
@@ -392,9 +403,7 @@ class CommandStorage:
             await self._evict_until(space, size)
             if size > self.count_free_bytes(space):
                 await space.caches.evict(0)
-            for other in sorted(self.spaces.values(), key=lambda x: x.last_used_at):
-                if size > self.count_free_bytes(space):  # last, since a system is slow to send
-                    await other.evict_systems(_SWEEP_SECONDS)
+            await self._evict_systems_until(space, size)
         if size > (free_bytes := self.count_free_bytes(space)):
             remedy = (
                 "send less, or have its owner free the disk or raise [storage] command_bytes_max"

@@ -42,7 +42,7 @@ _LONG_POLL_SECONDS = 10.0
 _COMPARING_SECONDS = 2.0
 """After this time a `Stock` is answered, so that the buyer can show that work goes on."""
 _RETEST_SECONDS = 600.0
-_CHANGED = "it has changed at home since the command was started; run the command again"
+_CHANGED = "it has changed at home since it was listed, or holds a secret; run the command again"
 _to_thread = trio.to_thread.run_sync
 
 
@@ -158,7 +158,8 @@ class SystemServer:
             ids = {file.listing_id for file in files}
             by_id = await _to_thread(lambda: {id_: store.find(id_) for id_ in ids})
             listings = [by_id[file.listing_id] for file in files]
-            size = store.count_needed_bytes((by_id[x.listing_id], x.index) for x in files)
+            listed = [(by_id[file.listing_id], file.index) for file in files]
+            size = await _to_thread(store.count_needed_bytes, listed)
             await self._storage.ensure_free_bytes(space, size)
             await _to_thread(store.put, supply.blocks, listings)
 

@@ -18,6 +18,7 @@ from econode.exec.sweep_notes import TRANSFERS_AT_ONCE
 from econode.formats.commands.manifest import Entry, count_bytes
 from econode.formats.commands.messages import Done, Outcome
 from econode.formats.commands.queue_messages import Add, Member
+from econode.formats.commands.system_messages import WAITS_FOR_FILE
 from econode.schemas.commands import CommandBid
 from econode.schemas.sweeps import SweepRun
 from node.features.pooling.exec.commands.attending import Attendance, Output, Place
@@ -94,11 +95,15 @@ class SellerPlace(Place):
             self._launch.packer.upload_surroundings(seller)
             transfer.upload(seller, self._files.common, self._local.open_chunks, None)
 
+    def _show_wait(self, phase: str) -> None:
+        if phase.startswith(WAITS_FOR_FILE):
+            self._seller.link.display.show_phase(self.name, phase)
+
     def _deliver(
         self, item: Item, command: RemoteCommand, sale: RemoteCommand, output: Output
     ) -> Outcome:
         """Follow a run to its end, and deliver its files if it has an exit code."""
-        outcome = command.follow(lambda stream, data: output[stream].write(data), lambda _: None)
+        outcome = command.follow(lambda stream, data: output[stream].write(data), self._show_wait)
         assert outcome is not None
         if outcome.exit_code is None:
             command.release()
