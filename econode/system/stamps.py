@@ -25,9 +25,11 @@ def sum_stamps(folder: bytes, names: list[bytes]) -> int:
     except OSError:
         return 0
     total = 0
+    lstat = os.lstat
     for name in names:
         try:
-            total += sum_stamp(os.lstat(name, dir_fd=descriptor))
+            status = lstat(name, dir_fd=descriptor)
+            total += status.st_ino + status.st_size + status.st_ctime_ns  # `sum_stamp`, inlined
         except OSError:
             continue
     os.close(descriptor)

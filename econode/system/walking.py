@@ -80,15 +80,21 @@ class _Walker:
         if self._part.kind is PartKind.STATE:
             names = self._choose_state(folder, names)
         total = 0
+        unwatched = set()
         for name in names:
             with suppress(FileNotFoundError):
                 status = os.lstat(location + name)
-                total += sum_stamp(status)
                 if abs(time.time_ns() - status.st_ctime_ns) < _SETTLED_NS:
                     self._walk.is_settled = False
                 if name != b"." and is_valid_path(folder + name):
                     self._add(folder + name, name, status)
-        self._walk.plan.append((location, names, total))
+                # A link cannot change without its folder, and a visited folder is its own ".".
+                is_visited = self._waiting[-1:] == [folder + name + b"/"]
+                if b"." in names[:1] and (is_visited or stat.S_ISLNK(status.st_mode)):
+                    unwatched.add(name)
+                else:
+                    total += sum_stamp(status)
+        self._walk.plan.append((location, [x for x in names if x not in unwatched], total))
 
     def _choose_state(self, folder: bytes, names: list[bytes]) -> list[bytes]:
         """Above the listed folders, only the names that lead to them count, even if absent."""

@@ -169,6 +169,7 @@ CHANGES = {
     "added": lambda top: (top / "a/new").touch(),
     "removed": lambda top: (top / "a/file").unlink(),
     "closed": lambda top: (top / "a").chmod(0o700),
+    "relinked": lambda top: ((top / "link").unlink(), (top / "link").symlink_to("b")),
     "opened": lambda top: (top / "private").chmod(0o644),
 }
 
@@ -179,6 +180,7 @@ def test_any_change_is_noticed_before_a_run(root, change, files_per_process, mon
     monkeypatch.setattr(listings, "_FILES_PER_PROCESS", files_per_process)
     write(root / "usr", {"a/file": "text", "b/large": bytes(BLOCK_BYTES + 1)})
     write(root / "usr", {"private": "text"}, 0o600)
+    (root / "usr/link").symlink_to("a")
 
     def list_settled():
         part = list_part(root, "usr", PartKind.PACKAGED)

@@ -157,7 +157,7 @@ async def test_a_file_is_asked_for_again_until_it_has_come(shop, nursery, monkey
     wants, run, asked = Wants(), Mock(phase=""), []
 
     async def make_room(size):
-        assert size
+        assert size <= 2 * len(LARGE)
 
     def announce():
         if reads := wants.list_after(asked[-1].number if asked else 0):
