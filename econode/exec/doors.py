@@ -51,6 +51,8 @@ def rename_options(text: str, door: Door) -> str:
         value = word.strip("'")
         return _assign(door, name, [value] if option in _LISTS else value)
 
+    if door is Door.PYTHON:
+        text = text.replace("--no-system", "system=False")
     return _OPTION.sub(rename, text)
 
 

@@ -306,7 +306,7 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
         raise RunFailed("crashed", f"expected at least 1 core, got {spec.cores}")
     cpus = spec.priority.cpus
     own_count = 1 if spec.borrows_up_to else spec.cores
-    lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows_up_to)
+    lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows_up_to, spec.reserves)
     lease.hold()
     stack.callback(lease.release)
     if spec.is_pinned:

@@ -22,10 +22,14 @@ def _rank_in_core(cpu: int) -> int:
 class CpuLease:
     """A container's `count` CPUs among the `permitted` ones, or among the node's if that is empty.
 
-    It may also use CPUs that no container holds, until `borrows_up_to` are in use.
+    It may also use CPUs that no container holds, until `borrows_up_to` are in use. Unless it
+    `reserves` its own, others may borrow those as well.
     """
 
-    def __init__(self, count: int, permitted: Sequence[int], borrows_up_to: int = 0) -> None:
+    def __init__(
+        self, count: int, permitted: Sequence[int], borrows_up_to: int = 0, reserves: bool = True
+    ) -> None:
+        self._reserves = reserves
         self._count = count
         self._borrows_up_to = borrows_up_to
         cpus = sorted(permitted or os.sched_getaffinity(0))
@@ -41,8 +45,9 @@ class CpuLease:
                 self._permitted, key=lambda cpu: (_CONTAINERS_BY_CPU[cpu], cpu not in self._own)
             )
             self._own = ranked[: self._count]
-            _CONTAINERS_BY_CPU.update(self._own)
-            self._is_held = True
+            if self._reserves:
+                _CONTAINERS_BY_CPU.update(self._own)
+                self._is_held = True
 
     def release(self) -> None:
         if self._is_held:

@@ -118,6 +118,8 @@ class Spec:
     """If set, the container notes the programs that it uses of the system, and of these mounts."""
     is_pinned: bool = True
     """Whether the container is bound to `cores` CPUs. One that is often idle should not be."""
+    reserves: bool = True
+    """False for the node's own work. No bid counts its CPUs, so commands must still get them."""
     subject: str = "the command"
     disk_setting: str = "disk_bytes"
     """The names that messages give the container's program, and its limit on disk space."""

@@ -135,6 +135,7 @@ async def _run_contained(
         disk_bytes=2 * cache.bytes_max,  # packages are unpacked first, and then copied
         limits=Limits(seconds, seconds, files_max=4_096, file_bytes_max=cache.bytes_max),
         priority=cache.priority,
+        reserves=False,
     )
     spec.folder.mkdir()
     with Path(os.devnull).open("rb") as devnull, (root / "log").open("w+b") as log:

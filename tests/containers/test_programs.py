@@ -11,6 +11,7 @@ from econode.selling.calling import RunFailed
 from node.containers.container import open_container
 from node.containers.cores import CpuLease
 from node.containers.spec import Mount, has_program
+from node.machine.priority import NORMAL
 from tests.containers.running import PATH, PYTHON, make_spec, python, run, shell, start
 
 POOL = """
@@ -131,3 +132,12 @@ async def test_a_kill_is_put_down_to_memory_if_the_kernel_has_counted_one(tmp_pa
         await run(tmp_path, shell("kill -9 $$"))
     assert failed.value.reason != "memory"  # that would blame the command
     assert await run(tmp_path, shell("exit 1"), 1) == ""
+
+
+@pytest.mark.parametrize(("reserves", "expected"), [(True, "1"), (False, "2")])
+async def test_the_nodes_own_work_takes_no_core_from_a_command(tmp_path, reserves, expected):
+    cpus = NORMAL._replace(cpus=tuple(sorted(os.sched_getaffinity(0))[:2]))
+    count = python("print(len(os.sched_getaffinity(0)))")
+    async with start(tmp_path / "tool", shell("sleep infinity"), priority=cpus, reserves=reserves):
+        found = await run(tmp_path, count, priority=cpus, cores=2, borrows_up_to=2)
+    assert found == min(expected, str(len(cpus.cpus)))

@@ -6,6 +6,7 @@ import sys
 import time
 from collections import Counter, defaultdict
 from contextlib import closing
+from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -262,5 +263,10 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
         project.history.put("sellers", {b"agreed": b"", b"less": b""})
         shipment = pack(project, consent.make_scope([hidden]), None)
         packer = SimpleNamespace(shipment=shipment, _consent=consent, environments={})
-        joining = [x for x in ("agreed", "new", "less") if ProjectPacker.may_join(packer, x)]
-        assert joining == ["agreed"]
+        packer._may_get_files = partial(ProjectPacker._may_get_files, packer)
+        system = SimpleNamespace(is_agreed=lambda _: False)
+        packer._checker = SimpleNamespace(system=system)
+        for is_typed, expected in ((None, ["agreed"]), (True, [])):
+            packer._options = SimpleNamespace(system=is_typed)
+            peers = "agreed", "new", "less"
+            assert [x for x in peers if ProjectPacker.may_join(packer, x)] == expected
