@@ -6,7 +6,9 @@ The tests run in the engine's own network namespace, where HOST is the machine's
 import json
 import os
 import re
+import shlex
 import shutil
+import stat
 import subprocess
 import sys
 import sysconfig
@@ -16,6 +18,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.features.exec.home_system import HomeSystem
 from tests.system.network import ROOT, make_environment, wait_until
 from tests.system.pages import list_shown
 
@@ -35,6 +38,7 @@ COUNT_BIDS = """python -c "import econode
 bids = econode.connect().ask('GET', '/v1/commands/bids')['bids']
 print('bids:', sum(not bid['obstacle'] for bid in bids))"
 """.strip()
+WHOLE_COPY = "needs all of your system before the start"
 FUNCTION = """
 import econode
 with econode.Executor(local=0) as pool:
@@ -163,6 +167,13 @@ def partner(tmp_path):
         made.process.wait()
 
 
+def make_fuse_option(folder, mode=0o666):
+    """Docker keeps a device's mode. Only udev opens the machine's own to all users."""
+    os.mknod(device := folder / "fuse", stat.S_IFCHR, os.stat("/dev/fuse").st_rdev)
+    device.chmod(mode)
+    return f"--device {device}:/dev/fuse"
+
+
 def test_one_line_joins_and_sells_also_after_a_restart(partner):
     shell(find_shown("docker run").replace("econode1-...", partner.found()))
     assert "lab" in partner.run_example()
@@ -182,10 +193,44 @@ def test_one_line_joins_and_sells_also_after_a_restart(partner):
     assert shell("docker inspect -f '{{.State.ExitCode}}' econode") == "0\n"
 
 
-def test_the_walls_hold_inside_that_peer(partner):
+@pytest.mark.parametrize(
+    ("mode", "obstacle"),
+    [(None, "sees no"), (0o600, "may not open"), (0o666, "")],
+    ids=["by default", "with root's device", "with the device"],
+)
+def test_a_command_runs_in_its_buyers_system(partner, tmp_path, mode, obstacle):
+    home = HomeSystem(tmp_path / "system")
+    home.write("/usr/bin/greet", "#!/bin/sh\ncat /usr/share/read/words /etc/tool.conf\n", 0o755)
+    home.write("/usr/share/read/words", "hello from home\n")
+    home.write("/usr/share/unread/words", "never read\n")
+
+    def greet(option, code):
+        variables = "PATH=/usr/bin:/bin", f"ECONODE_CACHE={tmp_path}/cache"
+        words = sys.executable, "-m", "node.cli", "exec", "-y", option, "sh", "-c", "greet"
+        return partner.type(shlex.join(map(str, home.wrap("env", *variables, *words))), code)
+
+    def has_arrived(text):
+        files = "/data/commands/*/systems-1/files"
+        return bool(
+            shell(f"docker exec econode sh -c 'grep -rlx \"{text}\" {files} || [ $? = 1 ]'")
+        )
+
+    line = find_shown("docker run").replace("econode1-...", partner.found())
+    shell(add_options(line, make_fuse_option(tmp_path, mode) if mode else ""))
+    partner.wait_bid()
+    assert "greet: not found" in greet("--no-system", 127)
+    print(printed := greet("--system", 0))
+    assert "hello from home\ncolour = blue\n" in printed
+    assert has_arrived("hello from home")
+    assert has_arrived("never read") == (WHOLE_COPY in printed) == bool(obstacle)
+    if obstacle:
+        assert f"{WHOLE_COPY}, as its node {obstacle} /dev/fuse" in printed
+
+
+def test_the_walls_hold_inside_that_peer(partner, tmp_path):
     mounts = f"-v {sysconfig.get_path('purelib')}:/tools:ro -v {ROOT}/tests:/app/tests:ro"
     line = find_shown("docker run").replace("econode1-...", partner.found())
-    shell(add_options(line, mounts))
+    shell(add_options(line, f"{mounts} {make_fuse_option(tmp_path)}"))
     partner.wait_bid()
     files = " ".join(
         f"tests/containers/test_{name}.py"
@@ -194,10 +239,11 @@ def test_the_walls_hold_inside_that_peer(partner):
     printed = shell(
         "docker exec -w /app -e REQUIRE_CONTAINERS=1 -e HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"
         " -e PYTHONPATH=/app/.venv/lib/python3.11/site-packages:/tools econode python -m pytest"
-        f" -p no:cacheprovider --basetemp /data/tests --strict-skips {files}"
+        f" -p no:cacheprovider --basetemp /data/tests --strict-skips -rfEs {files}"
     )
     print(printed)
     assert int(re.search(r"(\d+) passed", printed)[1]) > 30
+    assert "no FUSE" not in printed
 
 
 def test_the_same_line_upgrades_a_peer_of_the_former_release(partner):
