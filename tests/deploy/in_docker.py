@@ -38,6 +38,7 @@ COUNT_BIDS = """python -c "import econode
 bids = econode.connect().ask('GET', '/v1/commands/bids')['bids']
 print('bids:', sum(not bid['obstacle'] for bid in bids))"
 """.strip()
+GREET = "test ! -e /dev/fuse && greet"
 WHOLE_COPY = "needs all of your system before the start"
 FUNCTION = """
 import econode
@@ -176,6 +177,7 @@ def make_fuse_option(folder, mode=0o666):
 
 def test_one_line_joins_and_sells_also_after_a_restart(partner):
     shell(find_shown("docker run").replace("econode1-...", partner.found()))
+    wait_printed("econode status", "~lab", **partner.variables)  # a bid can precede the name
     assert "lab" in partner.run_example()
     shell(find_shown("docker exec econode econode status"))
     status = shell("docker exec econode cat /proc/self/status")
@@ -206,14 +208,12 @@ def test_a_command_runs_in_its_buyers_system(partner, tmp_path, mode, obstacle):
 
     def greet(option, code):
         variables = "PATH=/usr/bin:/bin", f"ECONODE_CACHE={tmp_path}/cache"
-        words = sys.executable, "-m", "node.cli", "exec", "-y", option, "sh", "-c", "greet"
+        words = sys.executable, "-m", "node.cli", "exec", "-y", option, "sh", "-c", GREET
         return partner.type(shlex.join(map(str, home.wrap("env", *variables, *words))), code)
 
     def has_arrived(text):
-        files = "/data/commands/*/systems-1/files"
-        return bool(
-            shell(f"docker exec econode sh -c 'grep -rlx \"{text}\" {files} || [ $? = 1 ]'")
-        )
+        search = f"grep -rlx '{text}' /data/commands/*/systems-1/files || [ $? = 1 ]"
+        return bool(shell(f"docker exec econode sh -c {shlex.quote(search)}"))
 
     line = find_shown("docker run").replace("econode1-...", partner.found())
     shell(add_options(line, make_fuse_option(tmp_path, mode) if mode else ""))
