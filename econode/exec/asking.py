@@ -11,7 +11,7 @@ from econode.exec.system.choosing import SystemChooser
 from econode.folders.consent import Consent, read_sellers
 from econode.folders.project import Project
 from econode.folders.scanning import Scan
-from econode.folders.scope import Extra, ExtraKind, Scope
+from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, Scope
 from econode.folders.shipment import Shipment
 from econode.folders.surveying import Survey, Surveyor
 from econode.formats.commands.manifest import Kind, count_bytes
@@ -181,6 +181,11 @@ def _describe_extras(
         for extra in chosen:
             link = names.show(paths[extra])
             yield f"{os.fsdecode(extra.path)} ({measure([extra])}), to which {link} links"
+    yield from (
+        f"the container image {names.show(paths[x])} ({measure([x])}), and any secrets in it"
+        for x in sorted(extras)
+        if x.path.endswith(WHOLE_IMAGE)
+    )
     if matches := [path for extra, path in survey.matches.items() if extra in extras]:
         listed = names.list_each(matches, "--dry-run")
         yield f"these tracked files, which may hold a password or key: {listed}"

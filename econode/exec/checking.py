@@ -179,6 +179,7 @@ class SellerChecker:
         if not self.get_abilities(seller.peer).runs_images:
             raise seller.make_problem(TOO_OLD.format("--image"))
         try:
+            images.check_room(self.terms[seller.peer])
             images.open(self.targets[seller.peer].machine)
         except Problem as problem:
             raise seller.make_problem(problem.detail, problem.remedy) from None

@@ -53,8 +53,7 @@ def _translate(words: list[str]) -> tuple[str, list[str]]:
             options += more
         else:
             unmatched.append(name)
-    # The image's own entry point still precedes this program, so the option stays unmatched.
-    command = [*filter(None, [dict(given).get("--entrypoint")]), *words[1:]]
+    command = words[1:]
     line = ["econode", "exec", *options, *(["--", *command] if command else [])]
     for target in sorted(volumes, key=len, reverse=True):  # files keep their paths of home
         inside = re.compile(rf"(?<![\w./]){re.escape(target)}(?![\w.-])")
@@ -90,8 +89,8 @@ def _translate_option(name: str, value: str) -> list[str] | None:
     if re.fullmatch(r"-[itdq]+|--tty|--detach", name):
         letters = name[2] if name.startswith("--") else name
         return ["--detach"] if "d" in letters else ["--tty"] * ("t" in letters)
-    if name == "--env":
-        return ["--env", value]
+    if name in ("--env", "--entrypoint"):
+        return [name, value]
     if name == "--publish" and (ports := re.search(r"(\d+:)?\d+(?=(/tcp)?$)", value)):
         return ["--port", ports[0]]
     if name == "--gpus":

@@ -15,7 +15,10 @@ _COMMON = {"with": "tools", "cores": "cores", "budget": "budget"}
 _NAMES = {
     Door.PYTHON: _COMMON
     | {name: name for name in ("on", "memory", "gpus", "env", "image", "root", "include")}
-    | {name: name for name in ("outputs", "yes", "detach", "retry", "after", "system")}
+    | {
+        name: name
+        for name in ("outputs", "yes", "detach", "retry", "after", "system", "entrypoint")
+    }
     | {"time": "time_limit", "check": "verify"},
     Door.MCP: _COMMON | {"memory": "memory", "detach": "detach"},
     Door.HTTP: _COMMON

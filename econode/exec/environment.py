@@ -4,9 +4,10 @@
 import json
 import os
 import threading
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, NamedTuple
 
 from econode.environments.captured import Captured, CarriedPackage
 from econode.environments.capturing import capture
@@ -18,7 +19,7 @@ from econode.exec.options import Options
 from econode.folders.project import Project
 from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.formats.commands.messages import Done
+from econode.formats.commands.messages import Account, Done
 from econode.formats.commands.system_messages import System
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
@@ -27,6 +28,10 @@ from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.target import Target
+from econode.schemas.commands import CommandBid
+
+if TYPE_CHECKING:
+    from econode.system.reading import ServedPart
 
 _FOLDER = b".packages"
 """The folder of the carried packages in the manifest of included files."""
@@ -37,10 +42,24 @@ _PATH_FILE = (
     f" sys.path.insert(first, {_TARGET!r}); site.addsitedir({_TARGET!r})\n"
 )
 """Puts the carried files first among the packages, since they are those on the buyer's disk."""
+SNAPSHOT_BYTES_MAX = 500_000_000
+"""The most that the user's node keeps of a waiting job, so that it can move."""
 _NOTICE_SECONDS = 2.0
 _SETTINGS_SUFFIXES = (b".json", b".yaml", b".yml", b".toml", b".ini", b".cfg", b".conf")
 _PAGE_SUFFIXES = (b".html", b".svg", b".png")
 _MODULE_SUFFIXES = (b".py", b".pyc", b".so")
+
+
+class SystemFiles(NamedTuple):
+    """How the files of a system or image reach a seller. `subject` names them in messages.
+
+    Without a `whole_copy_reason`, each travels when it is first read.
+    """
+
+    parts: Sequence["ServedPart"]
+    subject: str
+    whole_copy_reason: str
+    bid: CommandBid
 
 
 @dataclass
@@ -58,7 +77,16 @@ class Environment:
     """The folder among the `entries` that holds an image's tree."""
     entry_point: tuple[str, ...] = ()
     system: System | None = None
-    """This machine's, if it goes along. Its listings are among the `entries`."""
+    """This machine's or an image, if it goes by listings. Those are among the `entries`."""
+    system_files: SystemFiles | None = None
+    account: Account | None = None
+    has_file: Callable[[bytes], bool] | None = None
+    """With an image, whether that has a relative path."""
+
+
+def explain_whole_copy(options: Options, terms: Done) -> str:
+    """Why all of a system or image must go before the start; empty if it need not."""
+    return "the job is detached" if options.is_detached else terms.fuse_obstacle
 
 
 def read_target(machine: str, response: Done) -> Target:

@@ -39,6 +39,7 @@ class CommandOptions(TypedDict, total=False):
         env: The variables to send. Your other variables stay here.
         tools: Programs to bring from conda-forge, as by `--with`.
         image: The container image to run in: one of Docker or Podman, an OCI layout or an archive.
+        entrypoint: The program in place of the image's entry point. An empty text removes that.
         system: True runs in a copy of this machine's system, and agrees that the partner can read
             it. False runs in the partner's system. Default: as you have answered for the project.
         root: The folder to send, if it lies above `cwd`.
@@ -62,6 +63,7 @@ class CommandOptions(TypedDict, total=False):
     env: Mapping[str, str]
     tools: Sequence[str]
     image: Annotated[str, msgspec.Meta(min_length=1)] | None
+    entrypoint: str | None
     system: bool | None
     root: str | None
     include: Sequence[str]
@@ -105,6 +107,8 @@ def make_start_request(
         raise ValueError("an image brings its own programs: omit `tools`")
     if options.get("image") and options.get("system"):
         raise ValueError("an image takes the place of a system: omit `system`")
+    if options.get("entrypoint") is not None and not options.get("image"):
+        raise ValueError("`entrypoint` replaces that of an image: add `image`")
     if unknown := options.keys() - CommandOptions.__annotations__:
         known = ", ".join(CommandOptions.__annotations__)
         raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")

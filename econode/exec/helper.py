@@ -61,6 +61,7 @@ def _read_options(request: dict[str, Any]) -> Options:
         after=given.get("after"),
         tools=given.get("tools", ()),
         image=given.get("image") or "",
+        entry_point=given.get("entrypoint"),
         system=given.get("system"),
     )
 

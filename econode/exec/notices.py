@@ -10,7 +10,7 @@ from econode.folders.consent import Consent
 from econode.folders.git_stand_in import SEND_HISTORY
 from econode.folders.held import Held, get_job
 from econode.folders.history import locate_history
-from econode.folders.scope import Extra, ExtraKind, is_within
+from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import RESULTS_FOLDER, Omission
@@ -113,7 +113,8 @@ class Notices:
     def _suggest_include(self, path: bytes) -> str:
         extra = self._scan.wanted[path]
         is_project_link = extra.kind is ExtraKind.LINK and not path.startswith(b"/")
-        return f"--include {self._names.quote(path if is_project_link else extra.path)}"
+        named = path if is_project_link else extra.path.removesuffix(WHOLE_IMAGE)
+        return f"--include {self._names.quote(named)}"
 
     def _describe_results(self, chained_jobs: Collection[str]) -> Iterator[str]:
         continuation = self._shipment.continuation

@@ -50,6 +50,8 @@ class Options:
     idle_s: int = 0
     """If set, the job is a workspace, which ends after so long without a step."""
     image: str = ""
+    entry_point: str | None = None
+    """The program in place of the image's entry point; empty for none."""
     system: bool | None = None
     """True for --system and False for --no-system. With None, the user's earlier answer counts."""
     uses_entry_point: bool = True

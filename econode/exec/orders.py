@@ -66,6 +66,7 @@ class OrderMaker:
             image=environment.image,
             entry_point=tuple(map(os.fsencode, environment.entry_point)),
             system=environment.system,
+            account=environment.account,
             zone_rule=zone_rule,
             umask=UMASK & 0o077,
             gpus=self._options.gpus if self._checker.terms[seller.peer].gpus else 0,
@@ -101,13 +102,9 @@ def _choose_zone(environment: Environment, typed: Mapping[str, str]) -> tuple[st
     """The value of TZ, and the rule that replaces it at a seller which lacks that zone."""
     wanted = {**os.environ, **environment.variables, **typed}.get("TZ")
     zone, rule = including.read_time_zone(wanted)
-    if environment.system is not None:  # it has this machine's zones
-        return zone, ""
-    if not environment.image:
-        return zone, rule
-    has_zone = (
-        environment.image + b"/usr/share/zoneinfo/" + os.fsencode(zone) in environment.entries
-    )
+    if environment.has_file is None:  # this machine's system has this machine's zones
+        return zone, "" if environment.system else rule
+    has_zone = environment.has_file(b"usr/share/zoneinfo/" + os.fsencode(zone))
     return zone if has_zone else rule or zone, ""
 
 

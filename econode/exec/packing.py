@@ -1,6 +1,7 @@
 """Packs a job's project and environments, as far as the user agrees to send them."""
 
 import os
+import threading
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -8,7 +9,7 @@ from typing import TYPE_CHECKING
 from econode.exec import asking, dependencies, including, routes, transfer
 from econode.exec.checking import OUTSIDE_INCLUDES, TOO_OLD, SellerChecker
 from econode.exec.display import make_reading_meter
-from econode.exec.environment import Environment, EnvironmentPacker
+from econode.exec.environment import Environment, EnvironmentPacker, SystemFiles
 from econode.exec.link import Seller
 from econode.exec.notices import JOBS_NAMED, Notices
 from econode.exec.open_job import OpenJob, get_token
@@ -75,11 +76,14 @@ class ProjectPacker:
         self.chained_jobs: Collection[str] = ()
         """The unfetched jobs that this one follows, or that will follow it."""
         self._job = job
+        self._supplies: dict[str, threading.Event] = {}
+        """The event that ends the supply, for each seller that gets files on demand."""
         self._system: SystemBundle | None = None
         if checker.system.is_likely():
             self._open_system()
 
     def close(self) -> None:
+        self.stop_supplying()
         if self._system is not None:
             self._system.close()
 
@@ -91,9 +95,19 @@ class ProjectPacker:
         return self._system
 
     def stop_supplying(self) -> None:
-        """End the sellers' access to this machine's system, since their runs are over."""
-        if self._system is not None:
-            self._system.stop_supplying()
+        """End the sellers' access to a system or image, since their runs are over."""
+        while self._supplies:
+            self._supplies.popitem()[1].set()
+
+    def _send_system(self, seller: Seller, files: SystemFiles) -> None:
+        """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
+        from econode.exec.system import sending  # slow to import
+
+        if files.whole_copy_reason:
+            sending.send_whole_copy(seller, files, self._display)
+        elif seller.peer not in self._supplies:
+            supplier = sending.Supplier(seller, files.parts, self._display)
+            self._supplies[seller.peer] = supplier.start()
 
     def explain_failure(self, peers: Collection[str], output: bytes = b"") -> Iterator[str]:
         """What the choice of system may have to do with a command's failure at these sellers."""
@@ -238,7 +252,7 @@ class ProjectPacker:
         if peer in self.environments:
             return True
         system = self._checker.system
-        has_system = self._options.system or any(x.system for x in [*self.environments.values()])
+        has_system = self._options.system or not system.uses.keys().isdisjoint([*self.environments])
         if has_system and (not system.is_agreed(peer) or system.list_open([peer])):
             return False
         return self._may_get_files(peer, is_confirmed)
@@ -288,7 +302,9 @@ class ProjectPacker:
         environment = self._environment_packer.pack(scope, target, agreed, refusal)
         dependencies.add_caches(environment, scope)
         if self._checker.images is not None:
-            self._checker.images.add_to(environment, target.machine)
+            self._checker.images.add_to(
+                environment, target.machine, bid, self._checker.terms[bid.peer]
+            )
         if use := self._checker.system.uses.get(bid.peer):
             self._open_system().add_to(environment, use)
         return environment
@@ -331,8 +347,8 @@ class ProjectPacker:
         included = [*shipment.scan.list_included(), *environment.entries.values()]
         source = partial(shipment.open_included_chunks, further_locations=environment.locations)
         recipe = transfer.upload(host or seller, included, source, self._display)
-        if environment.system is not None:
-            self._open_system().send(seller, self._checker.system.uses[seller.peer])
+        if environment.system_files is not None:
+            self._send_system(seller, environment.system_files)
         return recipe
 
 

@@ -35,6 +35,7 @@ def name_topic(options: Options, token: str) -> str:
     argv = list(options.typed_argv or options.argv)
     command = repr((argv, sorted(options.variables.items()), *options.tools))
     command += options.image + token
+    command += "" if options.entry_point is None else f" {options.entry_point!r}"
     return f"job each {hashlib.sha256(command.encode()).hexdigest()}"
 
 

@@ -4,6 +4,7 @@ from collections.abc import Callable
 
 from econode.exec import routes, transfer
 from econode.exec.display import format_bytes
+from econode.exec.environment import SNAPSHOT_BYTES_MAX
 from econode.exec.launch import Launch
 from econode.exec.link import Seller
 from econode.formats.commands import messages
@@ -12,8 +13,6 @@ from econode.formats.commands.messages import Order
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.starts import Spare, StartPlan
-
-SNAPSHOT_BYTES_MAX = 500_000_000
 
 
 def leave_spares(
@@ -57,7 +56,7 @@ def _find_obstacle(launch: Launch, winner: str, order: Order) -> str | None:
     if order.has_input:
         return "only this partner has its standard input"
     if order.system is not None:
-        return "only this partner has all of your system"
+        return "only this partner has all of your system or image"
     entries = [*shipment.entries.values(), *shipment.scan.list_included()]
     entries += launch.packer.environments[winner].entries.values()
     if count_bytes(b"".join(entry.recipe for entry in entries)) > SNAPSHOT_BYTES_MAX:

@@ -14,7 +14,15 @@ from pathlib import Path
 
 from econode.folders.history import History
 from econode.folders.repository import find_repository
-from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
+from econode.folders.scope import (
+    WHOLE_IMAGE,
+    Extra,
+    ExtraKind,
+    Scope,
+    check_root,
+    holds_home,
+    is_within,
+)
 from econode.folders.settings import find_settings
 from econode.problem import Problem
 from econode.project.languages import is_test_runners
@@ -174,7 +182,7 @@ class Consent:
 def _is_found_by_scans(extra: Extra) -> bool:
     # The wheels of tox and nox turn pip's index off, so other commands must not get them.
     is_runners = extra.kind is ExtraKind.DEPENDENCIES and is_test_runners(extra.path)
-    return extra.kind in _FOUND_BY_SCANS and not is_runners
+    return (extra.kind in _FOUND_BY_SCANS and not is_runners) or extra.path.endswith(WHOLE_IMAGE)
 
 
 def read_sellers(history: History) -> set[str]:

@@ -17,7 +17,7 @@ from econode.folders.history import History
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
 from econode.problem import Problem
-from econode.project import environment_secrets, filtering, secret_files
+from econode.project import environment_secrets, filtering, image_files, secret_files
 from econode.project.environment_secrets import Finding, Secrets, search_secrets
 from econode.project.filtering import judge_name
 from econode.project.ignoring import IGNORE_FILE
@@ -126,7 +126,7 @@ class Project:
             return indexed.finding
         was_settled = is_settled(path, status, time.time_ns())
         with open(os.open(location, READ_FLAGS), "rb") as file:
-            finding = search_secrets(file.read(SECRET_SEARCH_BYTES), self._secrets)
+            finding = self._search(file.read(SECRET_SEARCH_BYTES))
         if was_settled:
             self._put(path, status, indexed.recipe if indexed else None, finding)
         return finding
@@ -155,10 +155,14 @@ class Project:
         if is_searched:
             finding = self.search_file(path, location, status)
         else:
-            finding = search_secrets(head[:SECRET_SEARCH_BYTES], self._secrets)
+            finding = self._search(head[:SECRET_SEARCH_BYTES])
         if was_settled:
             self._put(path, status, bytes(recipe), finding)
         return _make_entry(path, bytes(recipe), status), finding
+
+    def _search(self, head: bytes) -> Finding:
+        finding = search_secrets(head, self._secrets)
+        return finding._replace(is_image=True) if image_files.is_image_head(head) else finding
 
     def _find_indexed(self, path: bytes, status: os.stat_result) -> _Indexed | None:
         indexed = self._index.get(path)
@@ -176,7 +180,7 @@ class Project:
 @cache
 def _identify_rules() -> bytes:
     """A digest of the code whose results the index keeps. The release's version is slow to get."""
-    modules = chunking, environment_secrets, filtering, secret_files
+    modules = chunking, environment_secrets, filtering, image_files, secret_files
     code = b"".join(Path(str(module.__file__)).read_bytes() for module in modules)
     return hashlib.sha256(b"%d %b" % (_INDEX_FORMAT, code)).digest()
 

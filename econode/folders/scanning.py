@@ -17,7 +17,15 @@ from econode.errors import Error
 from econode.folders.history import EMPTY_TOPIC
 from econode.folders.project import SECRET_SEARCH_BYTES, Project
 from econode.folders.repository import TrackedPaths
-from econode.folders.scope import Extra, ExtraKind, Scope, check_root, holds_home, is_within
+from econode.folders.scope import (
+    WHOLE_IMAGE,
+    Extra,
+    ExtraKind,
+    Scope,
+    check_root,
+    holds_home,
+    is_within,
+)
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.problem import Problem
@@ -31,6 +39,7 @@ from econode.project.filtering import (
     judge_name,
 )
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
+from econode.project.image_files import is_image_file, is_image_layout
 from econode.project.languages import FOLDER_NAMES, Language, find_by_folder
 
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
@@ -101,22 +110,7 @@ def scan_project(project: Project, scope: Scope, make_meter: MakeMeter = show_no
     scanner.list_all()
     scan = scanner.read_all(make_meter)
     project.save_index(scan.entries, scan.included, scan.left)
-    for name in scope.list_paths(ExtraKind.IMAGE):
-        _withhold_image(scan, scope, name)
     return scan
-
-
-def _withhold_image(scan: Scan, scope: Scope, name: bytes) -> None:
-    """An image's own layers hold all that its flattened tree leaves out. `name` may have a tag."""
-    for location in (name, name.partition(b":")[0], name.rpartition(b":")[0]):
-        path = scope.to_relative(location) if is_within(location, scope.root) else location
-        entries = scan.included if path.startswith(b"/") else scan.entries
-        if location.startswith(b"/") and path in entries:
-            for found in (entries, scan.left, scan.wanted):
-                for inner in [inner for inner in found if is_within(inner, path)]:
-                    del found[inner]
-            scan.left[path] = Omission.IMAGE
-            return
 
 
 @contextmanager
@@ -140,6 +134,10 @@ class Scanner:
         self._scan = Scan()
         self._tracked = TrackedPaths()
         self._includes = scope.list_paths(ExtraKind.INCLUDE)
+        # An image's own layers hold all that its flattened tree leaves out. A name may have a tag.
+        names = scope.list_paths(ExtraKind.IMAGE)
+        tagless = (y for x in names for y in (x.partition(b":")[0], x.rpartition(b":")[0]))
+        self._used_images = {*names, *tagless}
         self._own_outputs = {(status.st_dev, status.st_ino) for status in map(os.fstat, (1, 2))}
         self._waiting: list[ListedFolder] = []
         self._entries = self._scan.entries
@@ -283,6 +281,14 @@ class Scanner:
         is_forced: bool,
     ) -> Omission | None:
         """Add a path whose name may go, or return why its kind or its content must stay."""
+        if location in self._used_images:
+            return Omission.IMAGE
+        if not is_forced and location not in self._includes and _is_image(location, status):
+            extra = Extra(ExtraKind.IMAGE, location + WHOLE_IMAGE)
+            if not self._has_consent(path, extra):
+                self._scan.wanted[path] = extra
+                return Omission.OTHER_IMAGE
+            folder = folder._replace(extra=extra)
         if stat.S_ISREG(status.st_mode):
             if (status.st_dev, status.st_ino) in self._own_outputs:
                 return Omission.OWN_OUTPUT
@@ -465,6 +471,12 @@ class Scanner:
     def _sent_trees(self) -> dict[bytes, bytes]:
         paths = (self._scope.root, *self._scope.list_outside_includes())
         return {path: os.path.realpath(path) for path in paths}
+
+
+def _is_image(location: bytes, status: os.stat_result) -> bool:
+    if stat.S_ISDIR(status.st_mode):
+        return is_image_layout(location)
+    return stat.S_ISREG(status.st_mode) and is_image_file(location)
 
 
 def identify_match(file: ListedFile, finding: Finding) -> Extra | None:

@@ -7,6 +7,8 @@ from typing import NamedTuple
 
 from econode.problem import Problem
 
+WHOLE_IMAGE = b"\0whole"
+
 
 class ExtraKind(StrEnum):
     """The values are stored."""
@@ -29,7 +31,7 @@ class Extra(NamedTuple):
     That of an installed package is its name. That of a file's weak matches of secrets is the file's
     path, a zero byte and a digest of the matches, so that a new match needs a new consent.
     That of dependencies is their folder in the project, or the lock file that names them.
-    That of an image is its name, or its real path.
+    That of an image is its name, or its real path. WHOLE_IMAGE follows if it goes as a file.
     """
 
     kind: ExtraKind

@@ -12,29 +12,84 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from functools import cached_property
 from pathlib import Path
 
 import msgspec
 
-from econode.formats.commands.manifest import Entry, count_bytes
-from econode.images.flattening import Flattener
+from econode.formats.commands.manifest import Entry, Kind, count_bytes
+from econode.images.flattening import NO_CONTENT, Flattener
 from econode.images.indexes import Settings, choose_image
 from econode.images.sources import Source
 from econode.images.unpacking import Archive, BadImage, Budget
 from econode.machine.cache_folder import find_cache
 
-_FORMAT = 1
+_FORMAT = 2
 _LISTING = "listing"
 _KEPT_SECONDS = 7 * 86_400
 _DRAFT_SECONDS = 60
+_STEPS_MAX = 1_000
 
 
 class Image(msgspec.Struct, frozen=True):
-    """`files` has each entry with the name of its content in the image's folder."""
+    """`files` has each entry with the name of its content in the image's folder.
+
+    Those entries are cut into chunks. `block_recipes` has each content's recipe in blocks.
+    """
 
     settings: Settings
     files: list[tuple[Entry, int]]
     size: int
+    block_recipes: list[bytes]
+
+
+class OpenImage:
+    """An image whose `folder` is held. Methods raise OSError."""
+
+    def __init__(self, image: Image, folder: Path) -> None:
+        self.settings = image.settings
+        self.files = image.files
+        self.size = image.size
+        self.block_recipes = image.block_recipes
+        self.folder = folder
+        pairs = (text.partition("=") for text in image.settings.env or ())
+        self.variables = {name: value for name, _, value in pairs if name}
+
+    @cached_property
+    def _by_path(self) -> dict[bytes, tuple[Entry, int]]:
+        return {file[0].path: file for file in self.files}
+
+    def find(self, path: bytes) -> tuple[Entry, int] | None:
+        """The entry to which a path leads in a container, after all links."""
+        waiting = path.split(b"/")[::-1]
+        names: list[bytes] = []
+        for _ in range(_STEPS_MAX):
+            if not waiting:
+                return self._by_path.get(b"/".join(names))
+            if (name := waiting.pop()) in (b"", b".", b".."):
+                names = names[:-1] if name == b".." else names
+            elif (found := self._by_path.get(b"/".join((*names, name)))) is None:
+                break
+            elif found[0].kind is Kind.LINK:
+                names = [] if found[0].content.startswith(b"/") else names
+                waiting += found[0].content.split(b"/")[::-1]
+            else:
+                names.append(name)
+        return None
+
+    def discard(self) -> None:
+        """Have the next command read the image again, since its copy here is damaged."""
+        (self.folder / _LISTING).unlink(missing_ok=True)
+
+    def has_file(self, path: bytes) -> bool:
+        return (found := self.find(path)) is not None and found[0].kind is Kind.FILE
+
+    def read_file(self, path: bytes, size_max: int) -> bytes:
+        """The beginning of a file; empty if there is none."""
+        if (found := self.find(path)) is None or found[1] == NO_CONTENT:
+            return b""
+        with (self.folder / str(found[1])).open("rb") as file:
+            return file.read(size_max)
 
 
 def flatten(source: Source, machine: str, folder: Path) -> Image:
@@ -55,13 +110,13 @@ def flatten(source: Source, machine: str, folder: Path) -> Image:
     for entry, _ in files:
         size += (file_bytes := count_bytes(entry.recipe))
         tree_budget.add(file_bytes)
-    return Image(settings, files, size)
+    return Image(settings, files, size, flattener.block_recipes)
 
 
 def open_image(
     source: Source, machine: str, cleanup: ExitStack, announce: Callable[[], None]
-) -> tuple[Image, Path]:
-    """An image and its folder, which stays until `cleanup`. Raises BadImage or OSError.
+) -> OpenImage:
+    """An image whose folder stays until `cleanup`. Raises BadImage or OSError.
 
     `announce` is called before the layers are read.
     """
@@ -71,10 +126,14 @@ def open_image(
     folder = parent / f"{family}-{_digest(source.version, _FORMAT)}"
     with suppress(FileNotFoundError, msgspec.DecodeError):
         _hold(folder, cleanup)
-        return msgspec.msgpack.decode((folder / _LISTING).read_bytes(), type=Image), folder
-    announce()
+        listing = (folder / _LISTING).read_bytes()
+        return OpenImage(msgspec.msgpack.decode(listing, type=Image), folder)
     shutil.rmtree(folder, ignore_errors=True)  # its listing is damaged
     _remove_unused(parent, family)
+    if (free := shutil.disk_usage(parent).free) < source.least_bytes:
+        detail = f"unpacking it takes over {source.least_bytes:,} bytes, and {parent} has {free:,}"
+        raise BadImage(detail, "free some space, or name another folder in ECONODE_CACHE")
+    announce()
     draft = Path(tempfile.mkdtemp(prefix="draft-", dir=parent))
     try:
         _hold(draft, cleanup)
@@ -85,7 +144,7 @@ def open_image(
     finally:
         shutil.rmtree(draft, ignore_errors=True)
     _hold(folder, cleanup)
-    return image, folder
+    return OpenImage(image, folder)
 
 
 def _digest(*parts: object) -> str:

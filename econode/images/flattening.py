@@ -8,11 +8,13 @@ import os
 import tarfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import IO
 
 from econode.folders.chunking import cut_stream
 from econode.formats.commands.manifest import DEPTH_MAX, Entry, Kind, is_valid_path, make_key
+from econode.formats.commands.system_messages import BLOCK_BYTES
 from econode.images.unpacking import Archive, BadImage, Budget, explain_damage
 
 NO_CONTENT = -1
@@ -48,6 +50,8 @@ class Flattener:
         self._root = _Node(Kind.FOLDER, 0)
         self._layer = 0
         self._files_written = 0
+        self.block_recipes: list[bytes] = []
+        """For each content's number, its recipe in the blocks of a listing."""
 
     def add_layer(self, archive: Archive) -> None:
         self._layer += 1
@@ -134,10 +138,13 @@ class Flattener:
             node.number = self._files_written
             self._files_written += 1
             keys = []
-            with (self._folder / str(node.number)).open("wb") as file:
+            with (self._folder / str(node.number)).open("w+b") as file:
                 for chunk in cut_stream(content.read, member.size):
                     file.write(chunk)
                     keys.append(make_key(chunk))
+                file.seek(0)
+                blocks = iter(partial(file.read, BLOCK_BYTES), b"")
+                self.block_recipes.append(b"".join(map(make_key, blocks)))
             node.content = b"".join(keys)
         return node
 

@@ -26,6 +26,7 @@ class Settings(msgspec.Struct, frozen=True, rename="pascal"):
     entrypoint: list[_Text] | None = None
     cmd: list[_Text] | None = None
     working_dir: _Text | None = None
+    user: _Text | None = None
 
 
 class _Layers(msgspec.Struct):
@@ -86,6 +87,8 @@ def choose_image(locate: Locate, tag: str, machine: str) -> Chosen:
     tagged = [x for x in candidates if not tag or any(_has_tag(name, tag) for name in x.tags)]
     if not tagged:
         raise BadImage(f"it has no image {tag}".strip(), f"its tags are: {known_tags or 'none'}")
+    # An engine may save another platform's manifest without its configuration.
+    tagged = [x for x in tagged if locate(x.configuration)] or tagged
     fitting = {}
     platforms = set()
     for name, candidate in {x.configuration: x for x in tagged}.items():
@@ -118,8 +121,10 @@ def _has_tag(name: str, tag: str) -> bool:
 
 def _list_candidates(locate: Locate) -> list[_Candidate]:
     if locate("index.json"):
-        return list(_walk_index(locate))
-    if not locate("manifest.json"):
+        # Some versions of Docker save an empty index, beside a list that is right.
+        if (indexed := list(_walk_index(locate))) or not locate("manifest.json"):
+            return indexed
+    elif not locate("manifest.json"):
         remedy = "make it by `docker save` or `podman save`, and not by `export`"
         raise BadImage("it has neither index.json nor manifest.json", remedy)
     saved = _read(locate, "manifest.json", list[_SavedImage])[:_DOCUMENTS_MAX]

@@ -8,16 +8,22 @@ import shutil
 import subprocess
 import tempfile
 from abc import ABC, abstractmethod
+from contextlib import suppress
 from pathlib import Path
 from typing import cast
 
 from econode.folders.chunking import make_stamp
-from econode.images.indexes import Locate
+from econode.images.indexes import Locate, choose_image
 from econode.images.unpacking import Archive, BadImage, Budget, explain_damage
+from econode.project.image_files import is_sif
 
 _ENGINES = ("docker", "podman")
 _ENGINE_SECONDS = 60
-_LOOKS_LIKE_PATH = re.compile(r"^[./~]|\.(tar|tgz|gz|zst)(:|$)")
+_LOOKS_LIKE_PATH = re.compile(r"^[./~]|\.(tar|tgz|gz|zst|sif)(:|$)")
+_SIF_REMEDY = (
+    "name the Docker image that it was built from; or convert it by `apptainer build --sandbox"
+    " tree FILE` and `tar -C tree -c . | docker import - NAME`, and give its variables by --env"
+)
 
 
 class Source(ABC):
@@ -28,6 +34,8 @@ class Source(ABC):
     tag: str = ""
     stored_bytes: int | None = None
     """The size of an archive, which bounds what all its layers may unpack to."""
+    least_bytes = 0
+    """About the least that the image unpacks to, as far as that is known without reading it."""
 
     @abstractmethod
     def open(self, scratch: Path) -> Locate:
@@ -40,12 +48,15 @@ class _Layout(Source):
         self.name = f"{path}:{tag}".removesuffix(":")
         self.version = repr(make_stamp((self._folder / "index.json").stat()))
         self.tag = tag
+        with suppress(BadImage):  # reading the image reports that
+            layers = choose_image(self._locate, tag, "").layers
+            self.least_bytes = sum(layer.path.stat().st_size for layer in set(layers))
+
+    def _locate(self, name: str) -> Path | None:
+        return path if (path := self._folder / name).is_file() else None
 
     def open(self, scratch: Path) -> Locate:
-        def locate(name: str) -> Path | None:
-            return path if (path := self._folder / name).is_file() else None
-
-        return locate
+        return self._locate
 
 
 class _ArchiveFile(Source):
@@ -55,7 +66,10 @@ class _ArchiveFile(Source):
         status = os.stat(path)
         self.version = repr(make_stamp(status))
         self.tag = tag
-        self.stored_bytes = status.st_size
+        self.stored_bytes = self.least_bytes = status.st_size
+        with open(path, "rb") as file:
+            if is_sif(file.read(64)):
+                raise BadImage("it is a SIF file, which Econode does not read", _SIF_REMEDY)
 
     def open(self, scratch: Path) -> Locate:
         with open(self._path, "rb") as file:
@@ -63,7 +77,8 @@ class _ArchiveFile(Source):
 
 
 class _EngineImage(Source):
-    def __init__(self, engine: str, name: str, image_id: str) -> None:
+    def __init__(self, engine: str, name: str, image_id: str, size: int) -> None:
+        self.least_bytes = size
         self._engine = engine
         self.name = name
         self.version = image_id
@@ -127,7 +142,7 @@ def _ask_engines(name: str) -> Source:
     for engine in engines:
         try:
             done = subprocess.run(
-                [engine, "image", "inspect", "--format", "{{.Id}}", "--", name],
+                [engine, "image", "inspect", "--format", "{{.Id}} {{.Size}}", "--", name],
                 stdin=subprocess.DEVNULL,
                 capture_output=True,
                 timeout=_ENGINE_SECONDS,
@@ -135,8 +150,8 @@ def _ask_engines(name: str) -> Source:
         except subprocess.TimeoutExpired:
             reasons.append(f"{engine} does not answer")
             continue
-        if found := re.fullmatch(rb"(?:sha256:)?([0-9a-f]{64})\s*", done.stdout):
-            return _EngineImage(engine, name, found[1].decode())
+        if found := re.fullmatch(rb"(?:sha256:)?([0-9a-f]{64})\s*(\d*)\s*", done.stdout):
+            return _EngineImage(engine, name, found[1].decode(), int(found[2] or 0))
         reasons.append(f"{engine} says: {_read_last_line(done.stderr)}")
     remedy = (
         f"Econode pulls nothing, so first get it by `{engines[0]} pull` or `{engines[0]} build`"

@@ -14,8 +14,9 @@ from typing import IO, Any, cast
 
 import zstandard
 
-IMAGE_BYTES_MAX = 20 * 10**9
-ENTRIES_MAX = 500_000
+IMAGE_BYTES_MAX = 1_000 * 10**9
+"""Far above any seller's usual quota, which decides."""
+ENTRIES_MAX = 750_000
 _EXPANSION_MAX = 100
 _UNSUSPICIOUS_BYTES = 256 << 20
 _HEADER_BYTES_MAX = 32 << 10

@@ -75,6 +75,8 @@ class Finding(NamedTuple):
     """A key in a known format, or one of the environment's secrets."""
     weak_digest: bytes = b""
     """Identifies all weak matches; empty if there is none, or if there is a key."""
+    is_image: bool = False
+    """Whether it is a container image, whose layers may hold any secret. Projects look for that."""
 
 
 def search_secrets(content: bytes, secrets: Secrets) -> Finding:

@@ -61,6 +61,7 @@ class Omission(Enum):
     TOO_LONG = "its path is too long"
     OWN_OUTPUT = "this command's output goes there"
     IMAGE = "it is the image, which goes without its secrets"
+    OTHER_IMAGE = "it is a container image, whose layers may hold secrets"
     SPECIAL = "it is no regular file"
 
 

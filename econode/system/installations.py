@@ -174,7 +174,7 @@ def _locate(folder: bytes, targets: Sequence[bytes]) -> bytes:
 
 def _can_mount(folder: bytes) -> bool:
     path = os.fsdecode(folder)
-    return path not in BASE_PARTS and not find_part_obstacle(path)
+    return path not in (*BASE_PARTS, "/") and not find_part_obstacle(path)
 
 
 def _is_of_environment(program: bytes) -> bool:

@@ -2,6 +2,7 @@
 
 import os
 import stat
+from abc import ABC, abstractmethod
 from contextlib import suppress
 from functools import cached_property
 
@@ -15,13 +16,44 @@ from econode.project.environment_secrets import Secrets
 from econode.system.listings import PartCache, Summary
 
 
-class ListedPart:
-    """One version of a part. Thread-safe; methods raise OSError."""
+class ServedPart(ABC):
+    """A listing, and the means to read its files. Thread-safe; methods raise OSError."""
+
+    def __init__(self, target: bytes, recipe: bytes) -> None:
+        self.target = target
+        self.recipe = recipe
+        self.id = make_key(recipe)
+
+    @property
+    @abstractmethod
+    def entries(self) -> list[Entry]: ...
+
+    def count_blocks(self, index: int) -> int:
+        """0 for anything but a listed file with content."""
+        return len(self.entries[index].recipe) // KEY_BYTES if index < len(self.entries) else 0
+
+    def get_key(self, index: int, number: int) -> bytes:
+        return self.entries[index].recipe[number * KEY_BYTES : (number + 1) * KEY_BYTES]
+
+    @abstractmethod
+    def locate(self, index: int) -> bytes: ...
+
+    @abstractmethod
+    def read_block(self, index: int, number: int) -> bytes | None:
+        """None if the file is no longer as it was listed."""
+
+    @abstractmethod
+    def distrust(self, index: int) -> None:
+        """Have the next command list a file again, which was not as it had been listed."""
+
+
+class ListedPart(ServedPart):
+    """One version of a part of this machine's system."""
 
     def __init__(self, cache: PartCache, summary: Summary) -> None:
+        super().__init__(cache.part.top, summary.recipe)
         self.cache = cache
         self.summary = summary
-        self.id = make_key(summary.recipe)
         self._secrets = Secrets(os.environ)
 
     @cached_property
@@ -29,10 +61,6 @@ class ListedPart:
         """Most runs need no file, and so never load these."""
         data = self.cache.locate(self.summary).read_bytes()
         return msgspec.msgpack.decode(data, type=list[Entry]) if data else []
-
-    def count_blocks(self, index: int) -> int:
-        """0 for anything but a listed file with content."""
-        return len(self.entries[index].recipe) // KEY_BYTES if index < len(self.entries) else 0
 
     def locate(self, index: int) -> bytes:
         return self.cache.part.top + b"/" + self.entries[index].path
@@ -46,7 +74,7 @@ class ListedPart:
 
         The file was searched when it was listed, but this command may have other secret variables.
         """
-        key = self.entries[index].recipe[number * KEY_BYTES : (number + 1) * KEY_BYTES]
+        key = self.get_key(index, number)
         with suppress(OSError), open(os.open(self.locate(index), READ_FLAGS), "rb", 0) as file:
             mode = os.fstat(file.fileno()).st_mode
             if stat.S_ISREG(mode) and mode & stat.S_IROTH:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import trio
 
-from econode.formats.commands.container_paths import HOME, is_system_path
+from econode.formats.commands.container_paths import is_system_path
 from econode.selling.calling import RunFailed
 from node.containers import launcher, program_watch
 from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
@@ -30,7 +30,7 @@ from node.native.tether import Tether
 
 _OPTIONS = (
     *("--unshare-all", "--unshare-user", "--die-with-parent", "--new-session"),
-    *("--uid", str(USER_ID), "--gid", str(USER_ID), "--hostname", USER),
+    *("--hostname", USER),
 )
 _READ_BYTES = 4_096
 _PIDFD_OPEN = 434
@@ -85,9 +85,19 @@ class Bubblewrap:
         command = _make_reachable(program, layout)
         _chown_streams(streams)
         self._info_fd = _make_memory_file(b"", cleanup)
-        options = [*_OPTIONS, *layout.options, "--chdir", spec.path]
+        uid, gid = (spec.account.uid, spec.account.gid) if spec.account else (USER_ID, USER_ID)
+        options = [
+            *_OPTIONS,
+            "--uid",
+            str(uid),
+            "--gid",
+            str(gid),
+            *layout.options,
+            "--chdir",
+            spec.path,
+        ]
         if not spec.has_host_system:  # without these, bash would load the buyer's modules for users
-            options += ["--setenv", "SHELL", SHELL, "--setenv", "HOME", HOME]
+            options += ["--setenv", "SHELL", SHELL, "--setenv", "HOME", spec.home]
         options += ["--info-fd", "6", "--seccomp", "7"]
         call_filter = build_filter(platform.machine(), compute_allocation_limit(spec))
         with ExitStack() as inherited:
@@ -121,6 +131,7 @@ class Bubblewrap:
                 "groups": list({device.stat().st_gid for device in layout.devices} - {0}),
                 "sources": layout.sources,
                 "overlays": layout.overlays,
+                "fillings": layout.fillings,
                 "files_max": spec.limits.files_max,
                 "file_bytes_max": spec.limits.file_bytes_max,
             }

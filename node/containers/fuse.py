@@ -67,6 +67,7 @@ class FuseServer:
 
     `locate` gives the path at which a file's content is, once it has arrived. The server's thread
     calls `on_miss` with the position of a tree and the index of an entry, and `on_failure` once.
+    The files belong to `owner`, or else to the node's user.
     """
 
     def __init__(
@@ -75,13 +76,14 @@ class FuseServer:
         locate: Callable[[Entry], str],
         on_miss: Callable[[int, int], None],
         on_failure: Callable[[], None],
+        owner: tuple[int, int] | None = None,
     ) -> None:
         self._trees = trees
         self._locate = locate
         self._on_miss = on_miss
         self._on_failure = on_failure
         self.failure = ""
-        self._owner = os.geteuid(), os.getegid()
+        self._owner = owner or (os.geteuid(), os.getegid())
         self._waiting: dict[int, list[_Read]] = {}
         self._folder_names: tuple[int, list[tuple[bytes, int]]] = 0, []
         self._device = -1

@@ -16,6 +16,8 @@ TRY_OVERLAY = "--try-overlay"
 """With this argument and two folders, the script only tries to mount an overlay."""
 TRY_FUSE = "--try-fuse"
 """With this argument and a folder, the script only tries to mount with FUSE."""
+TRY_FILLING = "--try-filling"
+"""With this argument and four folders, the script only tries to mount a writable overlay."""
 FUSE_DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x20000
 _CLONE_NEWUSER = 0x10000000
@@ -72,6 +74,16 @@ def _overlay(source: str, empty: str) -> None:
     layers = [os.open(path, os.O_PATH) for path in (source, empty)]
     options = b"lowerdir=" + b":".join(b"/proc/self/fd/%d" % layer for layer in layers)
     _mount("overlay", empty, _MS_RDONLY, b"overlay", options)
+    for layer in layers:
+        os.close(layer)
+
+
+def _fill(lower: str, upper: str, work: str, merged: str) -> None:
+    """Show `lower` at the folder `merged`. All changes go to `upper`."""
+    layers = [os.open(path, os.O_PATH) for path in (lower, upper, work)]
+    options = b"lowerdir=/proc/self/fd/%d,upperdir=/proc/self/fd/%d,workdir=/proc/self/fd/%d"
+    # With `userxattr`, the kernel follows no redirection that an earlier run has left in `upper`.
+    _mount("overlay", merged, _MS_NOSUID_NODEV, b"overlay", options % tuple(layers) + b",userxattr")
     for layer in layers:
         os.close(layer)
 
@@ -178,7 +190,7 @@ def _launch() -> None:
     # bubblewrap stays as process 1, so a command could change a file of this user by /proc/1/exe.
     program = plan["command"][0]
     is_exposed = not plan["owner"] and os.stat(program).st_uid == os.geteuid()
-    if plan["owner"] or plan["overlays"] or plan["fuse"] or is_exposed:
+    if plan["owner"] or plan["overlays"] or plan["fillings"] or plan["fuse"] or is_exposed:
         _unshare_mounts()
     if plan["fuse"]:
         _hand_over_fuse(*plan["fuse"])
@@ -186,6 +198,8 @@ def _launch() -> None:
         _protect(program)
     for source, empty in plan["overlays"]:
         _overlay(source, empty)
+    for folders in plan["fillings"]:
+        _fill(*folders)
     if plan["owner"]:
         user, group = plan["owner"]
         _stage(plan["sources"])
@@ -206,6 +220,9 @@ if __name__ == "__main__":
         if sys.argv[1] == TRY_OVERLAY:
             _unshare_mounts()
             _overlay(*sys.argv[2:])
+        elif sys.argv[1] == TRY_FILLING:
+            _unshare_mounts()
+            _fill(*sys.argv[2:])
         elif sys.argv[1] == TRY_FUSE:
             _unshare_mounts()
             _mount_fuse(sys.argv[2])

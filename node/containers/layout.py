@@ -32,7 +32,7 @@ from node.containers.spec import (
     Spec,
     get_container_uid_gid,
 )
-from node.containers.trees import DiskTree, Tree, has_mount_point
+from node.containers.trees import Tree, has_mount_point
 
 MOUNTS_MAX = 512
 USER_ID = 1_000
@@ -69,12 +69,16 @@ class Layout:
         self.devices = gpus.list_devices(spec.gpus)
         self.fuse_folder = ""
         """Where the launcher mounts the parts of a buyer's system that have not fully arrived."""
+        self.fillings: list[tuple[str, ...]] = []
+        """The writable overlays. Each has a lower, an upper, a work folder, and its own place."""
+        self._image_source = ""
+        """The image's folder, as the launcher finds it."""
         self._installations: dict[Mount, Tree] = {}
         """Those of a buyer's system. Their sources are paths for bubblewrap."""
         _check(spec)
         hidden = []  # an image or a buyer's system has none of the owner's files
-        if spec.image is not None:
-            self._add_image(spec.image)
+        if tree := spec.image_tree:
+            self._add_image(tree)
         elif spec.system is not None:
             self._add_buyer_system(spec.system)
         else:
@@ -119,10 +123,18 @@ class Layout:
         self._add_etc()
         return [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
 
-    def _add_image(self, image: Path) -> None:
+    def _add_image(self, tree: Tree) -> None:
+        source, system = self._spec.image, self._spec.system
+        if source is not None:
+            staged = self.stage(source)
+        else:
+            assert system is not None
+            if len(system.parts) > 1 or system.links:
+                raise RunFailed("crashed", "expected an image without further parts or links")
+            source, (staged,) = system.parts[0].source, self._stage_parts(system)
+        self._image_source = str(source.resolve()) if source else f"{self.fuse_folder}/0"
         own_files = self._write_own_files()
-        points = self._list_mount_points(own_files)
-        self.options += image_mounts.list_options(DiskTree(image), self.stage(image), points)
+        self.options += image_mounts.list_options(tree, staged, self._list_mount_points(own_files))
         self._add_host_files(own_files)
 
     def _add_buyer_system(self, system: BuyerSystem) -> None:
@@ -159,8 +171,11 @@ class Layout:
     def _write_own_files(self) -> list[Mount]:
         """The files that cover those in the /etc of an image or a buyer's system."""
         files = [Mount(self._spec.scratch / name, f"/etc/{name}") for name in REPLACED_ETC_FILES]
+        contents = {name: text.encode() for name, text in _GENERATED_ETC_FILES.items()}
+        if account := self._spec.account:
+            contents |= {"passwd": account.users, "group": account.groups}
         for file in files:
-            _write(file.source, _GENERATED_ETC_FILES.get(file.source.name, "").encode())
+            _write(file.source, contents.get(file.source.name, b""))
         return files
 
     def _list_mount_points(self, own_files: list[Mount]) -> dict[str, bool]:
@@ -226,6 +241,8 @@ class Layout:
                 )
             if mount in self._installations:
                 self.options += ["--ro-bind", str(mount.source), target]
+            elif mount in spec.caches and target in spec.filled:
+                self._bind_filled(mount)
             elif mount in spec.granted_folders:
                 self._bind_granted(mount)
             else:
@@ -236,6 +253,16 @@ class Layout:
         if not has_mount_point(tree, target.removeprefix(installation.target), is_folder):
             detail = f"cannot mount {target!r} within your installation {installation.target!r}"
             raise RunFailed("crashed", f"{detail}; move one of the two")
+
+    def _bind_filled(self, mount: Mount) -> None:
+        """Mount points are in the upper layer, where they cover any link of the image."""
+        scratch = self._spec.scratch.resolve()
+        work, merged = (scratch / f"{name}-{len(self.fillings)}" for name in ("work", "merged"))
+        work.mkdir()
+        merged.mkdir()
+        lower = self._image_source + mount.target
+        self.fillings.append((lower, *map(str, (mount.source.resolve(), work, merged))))
+        self._bind("--bind", Mount(merged, mount.target))
 
     def _bind_granted(self, mount: Mount) -> None:
         source = mount.source.resolve(strict=True)

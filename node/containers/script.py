@@ -7,7 +7,6 @@ import re
 import shlex
 from collections.abc import Mapping, Sequence
 
-from econode.formats.commands.container_paths import HOME
 from econode.selling.calling import RunFailed
 from node.containers.host_programs import ENV, GPU_FOLDER, NICE, SHELL, find_setsid, name_program
 from node.containers.spec import SYSTEM_PATH, Spec
@@ -28,8 +27,8 @@ _SPARE_PROCESSES = 16
 
 
 def _list_variables(spec: Spec) -> dict[str, str]:
-    variables = {"PATH": SYSTEM_PATH, "HOME": HOME, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
-    variables |= {"USER": USER, "LOGNAME": USER}
+    variables = {"PATH": SYSTEM_PATH, "HOME": spec.home, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
+    variables |= dict.fromkeys(("USER", "LOGNAME"), spec.account.name if spec.account else USER)
     variables |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
     if spec.has_network:
         variables |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")

@@ -6,9 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple, Protocol
 
-from econode.formats.commands.container_paths import is_system_path
+from econode.formats.commands.container_paths import HOME, is_system_path
+from econode.formats.commands.messages import Account
 from node.containers.fuse import FuseServer
-from node.containers.trees import Tree
+from node.containers.trees import DiskTree, Tree
 from node.machine.priority import Priority
 from node.native.confinement import NOBODY
 from node.work.limits import Limits
@@ -51,6 +52,10 @@ class BuyerSystem(NamedTuple):
     links: Mapping[str, str]
     supply: FileSupply | None = None
 
+    @property
+    def image_tree(self) -> Tree | None:
+        return next((part.tree for part in self.parts if part.target == "/"), None)
+
 
 class Grants(NamedTuple):
     """The rights that the owner has given one buyer's containers."""
@@ -90,6 +95,11 @@ class Spec:
     """A hostile tree that takes the place of the host's system. Nothing may change it meanwhile."""
     system: BuyerSystem | None = None
     """Takes that place likewise, unless there is an image."""
+    account: Account | None = None
+    """The user of the image, if it has one."""
+    home: str = HOME
+    filled: Collection[str] = ()
+    """The targets of those `caches` in which the image's files at the same path appear, too."""
     mounts: Sequence[Mount] = ()
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
@@ -127,6 +137,13 @@ class Spec:
     @property
     def has_host_system(self) -> bool:
         return self.image is None and self.system is None
+
+    @property
+    def image_tree(self) -> Tree | None:
+        """The image's files, whether they are a folder or the only part of a `system`."""
+        if self.image is not None:
+            return DiskTree(self.image)
+        return self.system.image_tree if self.system else None
 
     @property
     def supply(self) -> FileSupply | None:

@@ -5,7 +5,7 @@ only once the container has ended, and no link in them is followed.
 """
 
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from pathlib import Path, PurePosixPath
 
@@ -32,31 +32,46 @@ _TOOLS_CACHES = CACHE_FOLDERS | {
 }
 _TOOLS_TEMPORARY = (b"hsperfdata_", b"pytest-of-", b"torchinductor_", b"ompi.", b"pymp-", b"dvc")
 _NAME_BYTES = 300
+_ABOVE_NOTE = "above.path"
 
 
-def _list_targets(project: bytes) -> dict[str, str]:
+def _list_targets(project: bytes, is_taken: Callable[[str], bool]) -> dict[str, str]:
     """The container's path for each subfolder."""
     path = os.fsdecode(project)
     targets = {"home": HOME, **_TEMPORARY}
     for parent in map(str, PurePosixPath(path).parents):  # the outermost usable one wins
-        if parent not in _SYSTEM_PARENTS and not find_mount_obstacle(parent):
+        if not (parent in _SYSTEM_PARENTS or find_mount_obstacle(parent) or is_taken(parent)):
             targets["above"] = parent
     return {name: target for name, target in targets.items() if target != path}
 
 
-def create_surroundings(folder: Path, project: bytes) -> list[Mount]:
-    """Make the empty folders below `folder`, and return their mounts. Raises OSError."""
-    mounts = [Mount(folder / name, target) for name, target in _list_targets(project).items()]
+def create_surroundings(
+    folder: Path, project: bytes, is_taken: Callable[[str], bool] = lambda _: False
+) -> list[Mount]:
+    """Make the empty folders below `folder`, and return their mounts. Raises OSError.
+
+    A folder above the project that `is_taken`, as by an image's files, is not covered.
+    """
+    targets = _list_targets(project, is_taken)
+    mounts = [Mount(folder / name, target) for name, target in targets.items()]
     for mount in mounts:
         mount.source.mkdir(parents=True)
+    (folder / _ABOVE_NOTE).write_bytes(os.fsencode(targets.get("above", "")))
     return mounts
+
+
+def _read_targets(folder: Path, project: bytes) -> dict[str, str]:
+    if not (folder / _ABOVE_NOTE).exists():  # release 0.6.0 has made the folders
+        return _list_targets(project, lambda _: False)
+    above = os.fsdecode((folder / _ABOVE_NOTE).read_bytes())
+    return _list_targets(project, lambda parent: parent != above)
 
 
 def collect_leftovers(folder: Path, project: bytes, store: ChunkStore) -> Leftovers:
     """Store the files that may be results, and name the others. Raises OSError."""
     collector = _Collector(store)
     places = []
-    for name, target in _list_targets(project).items():
+    for name, target in _read_targets(folder, project).items():
         top = os.fsencode(folder / name)
         shown = b"~" if target == HOME else os.fsencode(target)
         os.chmod(top, 0o700)

@@ -164,7 +164,7 @@ class SystemStore:
         with self._lock:
             if self.contents.confirm(entry):
                 return True
-            path = os.fsdecode(target + b"/" + entry.path)
+            path = os.fsdecode(os.path.join(target, entry.path))
             return not listing.is_compared[index] and self._compare(listing, index, path)
 
     def _compare(self, listing: Listing, index: int, path: str) -> bool:

@@ -10,6 +10,7 @@ import shutil
 from pathlib import Path
 
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
+from node.containers.spec import get_container_uid_gid
 from node.systems.contents import DISK_BLOCK_BYTES, Contents, count_disk_bytes
 from node.systems.listing import Listing
 
@@ -64,9 +65,17 @@ def write_tree(listing: Listing, contents: Contents, top: Path, bytes_max: int) 
 def _make_folder(path: bytes) -> None:
     os.mkdir(path)
     os.chmod(path, 0o755)  # whatever the node's umask is
+    _give_away(path)
+
+
+def _give_away(path: bytes | str) -> None:
+    """Under an overlay, a container's user can change only its own files."""
+    if owner := get_container_uid_gid():
+        os.chown(path, *owner)
 
 
 def _set_version(path: bytes | str, entry: Entry) -> None:
+    _give_away(path)
     os.chmod(path, entry.mode | 0o444)
     os.utime(path, ns=(entry.modified_ns, entry.modified_ns))
 

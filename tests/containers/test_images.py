@@ -6,11 +6,13 @@ from pathlib import Path
 
 import pytest
 
+from econode.formats.commands.container_paths import HOME
+from econode.formats.commands.messages import Account
 from econode.selling.calling import RunFailed
-from node.containers import image_mounts
+from node.containers import image_homes, image_mounts
 from node.containers.spec import Mount
 from node.work.limits import Limits
-from tests.containers.running import PATH, python, run, shell
+from tests.containers.running import PATH, make_spec, python, run, shell
 
 PLACES = "home home/ann home/ann/study etc etc/passwd var var/tmp data proc dev sys tmp run"
 
@@ -70,3 +72,23 @@ async def test_a_crowded_root_is_refused(tmp_path, tree):
         (tree / str(number)).touch()
     with pytest.raises(RunFailed, match="more than 1,000 entries"):
         await run(tmp_path, ["true"], image=tree)
+
+
+@pytest.mark.parametrize("has_overlay", [True, False])
+async def test_the_home_has_the_images_files_and_takes_new_ones(
+    tmp_path, tree, monkeypatch, has_overlay
+):
+    (tree / "home/ann/.local").mkdir(parents=True)
+    (tree / "home/ann/.local/settings").write_text("filled")
+    (tree / "home/ann/study").symlink_to(f"/oldroot{tmp_path}")  # where the project is mounted
+    (home := tmp_path / "home").mkdir()
+    if not has_overlay:
+        monkeypatch.setattr(image_homes, "_can_overlay", lambda *_: False)
+    account = Account("ann", 1_234, 100, "/home/ann", b"ann:x:1234:100::/home/ann:/bin/sh\n", b"")
+    spec = make_spec(tmp_path, [], image=tree, account=account, caches=[Mount(home, HOME)])
+    spec, warning = image_homes.move_home(spec, spec.image_tree)
+    fields = {x: getattr(spec, x) for x in ("image", "account", "caches", "home", "filled")}
+    found = await run(tmp_path, shell("cat ~/.local/settings; echo >~/new; ls -A"), **fields)
+    assert (found, (home / "new").exists()) == ("filled", True)
+    assert not (tree / "home/ann/new").exists()
+    assert has_overlay or "cannot mount an overlay" in warning

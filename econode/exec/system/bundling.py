@@ -1,15 +1,13 @@
-"""Lists the user's system for a job, and takes it to the sellers for which it is agreed."""
+"""Lists the user's system for a job, for the sellers to which it may go."""
 
 import os
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
 from econode.exec.display import Meter
-from econode.exec.environment import Environment
-from econode.exec.link import Seller
+from econode.exec.environment import Environment, SystemFiles
 from econode.exec.open_job import OpenJob
 from econode.exec.paths import join_few
 from econode.exec.system.choosing import SystemChooser, SystemUse
@@ -42,21 +40,13 @@ class SystemBundle:
         self._chooser = chooser
         self._caches = {part: PartCache(part) for part in list_base_parts()}
         self._listed: dict[Part, ListedPart] = {}
-        self._parts_by_seller: dict[str, list[ListedPart]] = {}
-        self._stops: dict[str, threading.Event] = {}
         self._checked_s = time.monotonic()
         for cache in self._caches.values():  # this goes on while the bids and probes travel
             cache.begin_check()
 
     def close(self) -> None:
-        self.stop_supplying()
         for cache in self._caches.values():
             cache.end_check()
-
-    def stop_supplying(self) -> None:
-        """From now on, no seller gets a further file until `send` is called for it."""
-        while self._stops:
-            self._stops.popitem()[1].set()
 
     def add_to(self, environment: Environment, use: SystemUse) -> None:
         assert not use.list_open()
@@ -64,7 +54,8 @@ class SystemBundle:
         wanted = [*list_base_parts(), *use.installations]
         self._list(wanted)
         listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
-        self._parts_by_seller[use.bid.peer] = listed
+        reason = use.whole_copy_reason
+        environment.system_files = SystemFiles(listed, "your system", reason, use.bid)
         environment.entries[LISTINGS_FOLDER] = Entry(LISTINGS_FOLDER, Kind.FOLDER)
         parts = []
         for number, each in enumerate(listed):
@@ -78,8 +69,7 @@ class SystemBundle:
         variables = self._chooser.installations.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
         self._check_programs(wanted, use, search_path.split(b":"))
-        is_attended = not use.whole_copy_reason
-        environment.system = System(tuple(parts), list_root_links(), search_path, is_attended)
+        environment.system = System(tuple(parts), list_root_links(), search_path, not reason)
         environment.variables = variables | environment.variables
 
     def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
@@ -133,16 +123,6 @@ class SystemBundle:
 
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
         return Meter(self._display, f"listing {top}, once:", total).add
-
-    def send(self, seller: Seller, use: SystemUse) -> None:
-        """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
-        from econode.exec.system import sending
-
-        parts = self._parts_by_seller[seller.peer]
-        if use.whole_copy_reason:
-            sending.send_whole_copy(seller, parts, use, self._display)
-        elif seller.peer not in self._stops:
-            self._stops[seller.peer] = sending.Supplier(seller, parts, self._display).start()
 
     def explain_failure(self, output: bytes) -> Iterator[str]:
         """Name the files of the system that have stayed here, if a failed command may need one."""

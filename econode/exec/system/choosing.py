@@ -9,6 +9,7 @@ from functools import cached_property
 from typing import TYPE_CHECKING
 
 from econode.environments.choosing import Choice, choose, find_program
+from econode.exec.environment import explain_whole_copy
 from econode.exec.link import Seller
 from econode.exec.open_job import OpenJob
 from econode.exec.system.answers import BASE, Advice, read_answers, record_answer
@@ -97,7 +98,7 @@ class SystemChooser:
                 raise seller.make_problem(obstacle, "leave out --system to use its own system")
             return False
         stored = read_answers(self._root, bid.peer)
-        reason = "the job is detached" if self._options.is_detached else terms.fuse_obstacle
+        reason = explain_whole_copy(self._options, terms)
         use = SystemUse(bid, seller.name, reason, stored.by_path)
         if not (self.is_typed or use.answers.get(BASE)):
             if is_asked_for and self._consent.token:

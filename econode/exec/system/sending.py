@@ -1,4 +1,4 @@
-"""Sends a seller the files of the user's system: all at once, or each when a run first reads it."""
+"""Sends a seller the files of a system or image: all at once, or each when a run first reads it."""
 
 import os
 import threading
@@ -6,10 +6,11 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from econode.exec import transfer
 from econode.exec.display import Display, Meter, format_bytes
+from econode.exec.environment import SystemFiles
 from econode.exec.link import Seller
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import count_bytes
@@ -28,10 +29,7 @@ from econode.formats.commands.system_messages import (
 )
 from econode.pool.termination import start_thread
 from econode.problem import Problem
-from econode.system.reading import ListedPart
-
-if TYPE_CHECKING:
-    from econode.exec.system.choosing import SystemUse
+from econode.system.reading import ServedPart
 
 _ROUNDS_MAX = 4
 """A seller that restarts loses the files that it had in part, so a few rounds may be needed."""
@@ -45,7 +43,7 @@ _RETRY_SECONDS = 1.0
 class _Piece(NamedTuple):
     """One block of a listed file."""
 
-    part: ListedPart
+    part: ServedPart
     index_in_listing: int
     number: int
     size: int
@@ -55,7 +53,7 @@ class _Piece(NamedTuple):
         return ListedFile(self.part.id, self.index_in_listing)
 
 
-def _list_pieces(part: ListedPart, index: int) -> Iterator[_Piece]:
+def _list_pieces(part: ServedPart, index: int) -> Iterator[_Piece]:
     """Nothing for an index that names no listed file."""
     if count := part.count_blocks(index):
         size = count_bytes(part.entries[index].recipe)
@@ -89,28 +87,26 @@ def _read_batch(batch: Iterable[_Piece]) -> tuple[list[Block], list[_Piece]]:
 # --- the whole copy -------------------------------------------------------------------------------
 
 
-def send_whole_copy(
-    seller: Seller, parts: Sequence[ListedPart], use: "SystemUse", display: Display
-) -> None:
+def send_whole_copy(seller: Seller, files: SystemFiles, display: Display) -> None:
     """Return once the seller has stored every file. Raises Problem or OSError."""
     for round_ in range(_ROUNDS_MAX):
-        if not (pieces := deque(_list_lacking(seller, parts, display))):
+        if not (pieces := deque(_list_lacking(seller, files, display))):
             return
         size = sum(piece.size for piece in pieces)
         if not round_:
             from econode.exec.system.offering import estimate_time
 
             display.print_status(
-                f"{seller.name} needs all of your system before the start, as"
-                f" {use.whole_copy_reason}. It lacks {format_bytes(size)}, which takes"
-                f" {estimate_time(size, use.bid)}"
+                f"{seller.name} needs all of {files.subject} before the start, as"
+                f" {files.whole_copy_reason}. It lacks {format_bytes(size)}, which takes"
+                f" {estimate_time(size, files.bid)}"
             )
-        meter = Meter(display, "sending your system:", size)
+        meter = Meter(display, f"sending {files.subject}:", size)
         batches = list(iter(lambda: _take_batch(pieces, BATCH_BYTES), []))
         responses = seller.ask_all(transfer.compress_all(map(_make_supply, batches)), Done)
         for batch, _ in zip(batches, responses, strict=True):
             meter.add(sum(piece.size for piece in batch))
-    raise seller.make_problem("it has not kept the files of your system")
+    raise seller.make_problem(f"it has not kept the files of {files.subject}")
 
 
 def _make_supply(batch: list[_Piece]) -> Supply:
@@ -118,26 +114,25 @@ def _make_supply(batch: list[_Piece]) -> Supply:
     for piece in changed:
         raise Problem(
             "file-changed",
-            "this file of your system has changed since it was listed, or holds a secret",
+            "this file has changed since it was listed, or holds a secret",
             where=os.fsdecode(piece.part.locate(piece.index_in_listing)),
             remedy="run the command again; what has arrived is kept",
         )
     return Supply(blocks)
 
 
-def _list_lacking(
-    seller: Seller, parts: Sequence[ListedPart], display: Display
-) -> Iterator[_Piece]:
+def _list_lacking(seller: Seller, files: SystemFiles, display: Display) -> Iterator[_Piece]:
+    parts = files.parts
     display.restart_progress()
     while parts:
-        requests = (Stock(SystemPart(x.cache.part.top, x.summary.recipe)) for x in parts)
+        requests = (Stock(SystemPart(x.target, x.recipe)) for x in parts)
         responses = list(seller.ask_all(map(messages.encode, requests), Stocked))
         for part, response in zip(parts, responses, strict=True):
             for index, is_lacking in enumerate(response.flags):
                 if is_lacking:
                     yield from _list_pieces(part, index)
         if parts := [x for x, y in zip(parts, responses, strict=True) if y.is_comparing]:
-            display.show_progress(f"{seller.name} compares your system with its own")
+            display.show_progress(f"{seller.name} compares {files.subject} with its own system")
 
 
 # --- files on demand ------------------------------------------------------------------------------
@@ -150,7 +145,7 @@ class Supplier:
     queues and `_unsent`.
     """
 
-    def __init__(self, seller: Seller, parts: Sequence[ListedPart], display: Display) -> None:
+    def __init__(self, seller: Seller, parts: Sequence[ServedPart], display: Display) -> None:
         self._seller = replace(seller, on_unreachable=lambda _: self._check_stop())
         self._parts = {part.id: part for part in parts}
         self._display = display
@@ -186,7 +181,7 @@ class Supplier:
     def _report(self, error: Exception) -> None:
         if not self._stop.wait(_RETRY_SECONDS):
             with suppress(OSError):  # the terminal may be gone
-                self._display.print_status_once(f"a file of your system was not sent: {error}")
+                self._display.print_status_once(f"a file that a run has read was not sent: {error}")
 
     def _queue(self, reads: Reads) -> None:
         with self._changed:

@@ -25,7 +25,7 @@ def is_system_path(path: str) -> bool:
 
 def find_part_obstacle(path: str) -> str:
     """Like `find_mount_obstacle`, for a part of a buyer's system."""
-    return "" if path in (*BASE_PARTS, "/usr/local") else find_mount_obstacle(path)
+    return "" if path in (*BASE_PARTS, "/usr/local", "/") else find_mount_obstacle(path)
 
 
 def find_mount_obstacle(path: str) -> str:

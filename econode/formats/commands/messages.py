@@ -49,6 +49,7 @@ SHARED_BYTES_MIN, SHARED_FILES_MAX = 64 << 20, 100
 """The least size and the most number of files that the commands of one `--each` share read-only,
 instead of getting a copy each."""
 INCLUDED_MOUNTS_MAX = 200
+ACCOUNTS_BYTES_MAX = 512 << 10
 LEFTOVER_BYTES_MAX = 2 << 30
 LEFTOVER_FILES_MAX = 10_000
 LEFTOVER_NAMES_MAX = 20
@@ -76,6 +77,17 @@ _PackagingName = Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_-]+\Z", max_len
 _PackagingNames = Annotated[tuple[_PackagingName, ...], msgspec.Meta(max_length=1_024)]
 _Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
 _Mounts = Annotated[tuple[tuple[bytes, bytes], ...], msgspec.Meta(max_length=INCLUDED_MOUNTS_MAX)]
+
+
+class Account(msgspec.Struct, frozen=True):
+    """The user of an image. `users` and `groups` are the container's /etc/passwd and /etc/group."""
+
+    name: Annotated[str, msgspec.Meta(min_length=1, max_length=256)]
+    uid: Annotated[int, msgspec.Meta(ge=1, lt=1 << 31)]
+    gid: Annotated[int, msgspec.Meta(ge=0, lt=1 << 31)]
+    home: _Text
+    users: Annotated[bytes, msgspec.Meta(max_length=ACCOUNTS_BYTES_MAX)]
+    groups: Annotated[bytes, msgspec.Meta(max_length=ACCOUNTS_BYTES_MAX)]
 
 
 class Order(msgspec.Struct, frozen=True, kw_only=True):
@@ -145,7 +157,9 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     idle_s: _Count = 0
     """If set, the run is a workspace: it only takes steps, and ends after so long without one."""
     system: System | None = None
-    """The buyer's own system, which takes the place of the seller's. From revision 6 on."""
+    """The buyer's own system or image, in place of the seller's system. From revision 6 on."""
+    account: Account | None = None
+    """The user that an image's command runs as. From revision 6 on."""
 
     @property
     def is_whole_job(self) -> bool:
@@ -380,6 +394,8 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     """The kernel's version, and the processor by the name that conda's `__archspec` has."""
     fuse_obstacle: _Text = ""
     """Why a run must wait for the whole of its `system`, if it must. From revision 6 on."""
+    room_bytes: _Count | None = None
+    """The most that it could store for this buyer. From revision 6 on."""
 
 
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):

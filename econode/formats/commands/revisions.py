@@ -58,7 +58,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     takes_steps: bool
     """The seller takes steps and signals, and obeys an order's `idle_s`. Since 0.6.0."""
     runs_systems: bool
-    """The seller obeys an order's `system`, and takes its files. Since 0.7.0."""
+    """The seller obeys an order's `system` and `account`, and takes their files. Since 0.7.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:

@@ -16,7 +16,7 @@ SYSTEM_PARTS_MAX = 200
 READS_AT_ONCE = 4_096
 LISTINGS_FOLDER = b".system"
 """The folder of the listings in the manifest of included files."""
-WAITS_FOR_FILE = "it waits for a file of your system"
+WAITS_FOR_FILE = "it waits for a file from your machine"
 """Begins the phase of such a run."""
 
 _Path = Annotated[bytes, msgspec.Meta(max_length=4_095)]
@@ -24,7 +24,10 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 
 
 class SystemPart(msgspec.Struct, frozen=True, array_like=True):
-    """A folder that a container sees at `target`. `listing` is the recipe of its listing."""
+    """A folder that a container sees at `target`. `listing` is the recipe of its listing.
+
+    An image is a system whose only part is at `/`.
+    """
 
     target: _Path
     listing: bytes

@@ -17,6 +17,7 @@ from econode.formats.folder_listing import (
 from econode.pool.capture.offer_rules import OfferRules
 from econode.pool.capture.store import Store
 from econode.project.environment_secrets import Secrets, contains_credentials
+from econode.project.image_files import is_image_head
 
 SMALL_BYTES = 256 << 10
 _BUNDLE_FILES_MIN = 9
@@ -46,9 +47,9 @@ class ContentUploader:
                 return False
             with suppress(OSError), open(path, "rb") as file:
                 is_named = path in self._rules.roots
-                self._sendable[version] = is_named or not contains_credentials(
-                    file.read(_READ_BYTES), secrets
-                )
+                head = file.read(_READ_BYTES)
+                is_private = contains_credentials(head, secrets) or is_image_head(head)
+                self._sendable[version] = is_named or not is_private
         return self._sendable.get(version, False)
 
     def group(self, files: Mapping[str, Entry], count_max: int) -> list[Group]:

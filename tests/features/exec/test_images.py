@@ -1,6 +1,7 @@
 """The buyer flattens an image by the specification, and refuses hostile ones before they go."""
 
 import gzip
+import json
 import os
 import shutil
 import subprocess
@@ -16,11 +17,20 @@ from econode.exec.imaging import ImagePacker
 from econode.exec.options import Options
 from econode.folders.consent import Consent
 from econode.folders.scanning import scan_project
-from econode.folders.scope import Scope
+from econode.folders.scope import Extra, ExtraKind, Scope
 from econode.formats.commands.manifest import Kind
+from econode.formats.commands.messages import Done
 from econode.images import unpacking
+from econode.machine.platforms import MACHINE
 from econode.problem import Problem
-from tests.containers.images import link, list_parts, make_layer, write_layout, write_parts
+from tests.containers.images import (
+    ARCHITECTURE,
+    link,
+    list_parts,
+    make_layer,
+    write_layout,
+    write_parts,
+)
 from tests.features.exec.trips import Screen, Trip, shell
 
 FOLDER = {"type": tarfile.DIRTYPE}
@@ -41,9 +51,9 @@ def open_packer(image, screen, **changes):
     return closing(ImagePacker(Options(image=str(image), **usual | changes), screen))
 
 
-def pack(image, screen=None, machine=""):
-    with open_packer(image, screen or Screen()) as packer:
-        packer.add_to(environment := Environment(b"", b""), machine)
+def pack(image, screen=None, machine="", revision=5, **options):
+    with open_packer(image, screen or Screen(), **options) as packer:
+        packer.add_to(environment := Environment(b"", b""), machine, None, Done(revision=revision))
     return environment
 
 
@@ -204,7 +214,8 @@ def test_an_image_in_the_project_does_not_go_with_it(tmp_path, name):
         scope = Scope(bytes(trip.home), bytes(trip.home), frozenset([packer.extra]))
     scan = scan_project(trip.open_project(scope.root), scope)
     tops = {path.split(b"/")[0].decode() for path in scan.entries}
-    assert tops == {"a.txt", "image", "image.tar"} - {name.partition(":")[0]}
+    assert tops == {"a.txt"}
+    assert scan.wanted.keys() == {b"image", b"image.tar"} - {name.partition(":")[0].encode()}
 
 
 def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
@@ -234,7 +245,7 @@ def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
         ("-it -w /src -v@:/src:ro -e A=/src/b gcc", "--image gcc --tty --env A=@/b"),
         ("-p 127.0.0.1:80:8080 --gpus=all -u 5 x", "--image x --port 80:8080 --gpus 1"),
         ("--mount type=bind,src=/big,dst=/d x ls /d", "--image x --include /big -- ls /big"),
-        ("--entrypoint sh x -c a", "--image x -- sh -c a (that has nothing for --entrypoint)"),
+        ("--entrypoint sh x -c a", "--image x --entrypoint sh -- -c a"),
         ("--network host x", "--image x (that has nothing for --network)"),
     ],
 )
@@ -243,3 +254,125 @@ def test_docker_run_is_translated(tmp_path, monkeypatch, typed, line):
     with pytest.raises(Problem) as raised:
         refuse_docker_run(["docker", "run", *typed.replace("@", str(tmp_path)).split()])
     assert raised.value.remedy.endswith(f": econode exec {line}".replace("@", str(tmp_path)))
+
+
+def save_archive(parts, pack=bytes):
+    return pack(make_layer(*parts.items()))
+
+
+SIF = b"#!/usr/bin/env run-singularity\n\0SIF_MAGIC\0" + bytes(100)
+ARCHIVES = {
+    "docker": save_archive({"a" * 64 + "/VERSION": b"1.0"}),
+    "podman": save_archive({"a" * 64 + ".tar": BASE}, gzip.compress),
+    "oci": save_archive(list_parts([("a", "amd64", [BASE], {})]), zstandard.compress),
+    "list first": save_archive({"manifest.json": b'[{"Layers": []}]'}, gzip.compress),
+    "sif": SIF,
+}
+
+
+@pytest.mark.parametrize("kind", ARCHIVES)
+def test_an_image_in_a_project_goes_only_after_its_own_yes(tmp_path, kind):
+    trip = Trip(tmp_path)
+    (trip.home / "study.bin").write_bytes(ARCHIVES[kind])
+    (trip.home / "data.tgz").write_bytes(save_archive({"manifest.json": b"{}"}, gzip.compress))
+    root = bytes(trip.home)
+
+    def scan(*extras):
+        return scan_project(trip.open_project(root), Scope(root, root, frozenset(extras)))
+
+    wanted = scan().wanted[b"study.bin"]
+    included = Extra(ExtraKind.INCLUDE, root + b"/study.bin")
+    for extras in ((), (wanted,), (), (included,), ()):  # the index must not let it pass later
+        assert scan(*extras).entries.keys() == {b"data.tgz", *[b"study.bin"] * len(extras)}
+
+
+def test_a_sif_file_gets_a_way_to_convert_it(tmp_path):
+    (tmp_path / "a.sif").write_bytes(SIF)
+    with pytest.raises(Problem, match="it is a SIF file") as raised:
+        pack(tmp_path / "a.sif")
+    assert "apptainer build --sandbox" in raised.value.remedy
+
+
+def test_tools_credentials_stay_below_each_home_and_plain_settings_go(tmp_path):
+    stay = {"root/.cache/huggingface/token": b"x", "home/ann/.config/gh/hosts.yml": b"x"}
+    stay |= {"srv/app/.git-credentials": b"x", "home/ann/.npmrc": b"//r/:_authToken=abc"}
+    stay["root/.pip/pip.conf"] = b"index-url = https://ann:pw@localhost/simple"
+    go = {"root/.npmrc": b"fund=false", "home/ann/.config/pip/pip.conf": b"timeout = 60"}
+    go |= {"root/.cache/huggingface/hub/a": b"x", "usr/lib/test/.config/gh/hosts.yml": b"x"}
+    variables = ["MAX_TOKENS=512", "DB_PASSWORD=1234", "API_TOKEN=1234", "HOME=/srv/app"]
+    environment = pack(write_layout(tmp_path, make_layer(*(stay | go).items()), Env=variables))
+    assert read_files(environment) == go
+    assert environment.variables == {"MAX_TOKENS": "512"}
+
+
+USERS = b"root:x:0:0:root:/root:/bin/bash\nnode:x:1000:1000::/home/node:/bin/sh\nbroken\n"
+USERS += b"jovyan:x:1001:100::/home/jovyan:/bin/bash\n"
+
+
+@pytest.mark.parametrize(
+    ("user", "expected"),
+    [
+        ("", ("root", 1000, 1000, "/root")),
+        ("0:users", ("root", 1000, 100, "/root")),
+        ("jovyan", ("jovyan", 1001, 100, "/home/jovyan")),
+        ("1001:7", ("jovyan", 1001, 7, "/home/jovyan")),
+        ("4321", ("econode", 4321, 0, "/")),
+    ],
+)
+def test_the_account_is_that_of_the_images_user(tmp_path, user, expected):
+    layer = make_layer(("etc/passwd", USERS), ("etc/group", b"root:x:0:\nusers:x:100:\n"))
+    account = pack(write_layout(tmp_path, layer, User=user), revision=6).account
+    assert (account.name, account.uid, account.gid, account.home) == expected
+    rows = [line.split(":") for line in account.users.decode().splitlines()]
+    assert next(row[0] for row in rows if row[2] == str(account.uid)) == account.name
+    assert {"root", "node", "jovyan"} <= {row[0] for row in rows}
+
+
+def test_a_user_that_the_image_lacks_is_refused(tmp_path):
+    with pytest.raises(Problem, match="it has no user 'ann'"):
+        pack(write_layout(tmp_path, BASE, User="ann"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "typed", "expected"),
+    [
+        ({"Entrypoint": [""], "Cmd": ["a"]}, None, ["a"]),
+        ({"Entrypoint": ["./start"], "Cmd": ["app.py"]}, None, ["/app/start", "/app/app.py"]),
+        ({"Entrypoint": ["./start"], "Cmd": ["app.py"]}, "sh", ["sh"]),
+        (
+            {"Cmd": ["/bin/sh", "-c", "start app.py 'app.py' >app.py; ./start"]},
+            None,
+            ["/bin/sh", "-c", "start /app/app.py 'app.py' >app.py; /app/start"],
+        ),
+    ],
+)
+def test_the_images_own_command_finds_its_files(tmp_path, settings, typed, expected):
+    layer = make_layer(("srv/app.py", b"1"), ("srv/start", link("app.py")), ("app", link("srv")))
+    image = write_layout(tmp_path, layer, WorkingDir="/app", **settings)
+    with open_packer(image, screen := Screen(), argv=[], entry_point=typed) as packer:
+        assert packer.add_own_command().argv == expected
+        packer.open(MACHINE)
+    assert screen.read().count("reading the image") == 1
+
+
+def test_an_image_that_cannot_fit_is_refused_before_it_is_read(tmp_path):
+    image = write_layout(tmp_path, make_layer(("a", os.urandom(10_000))))
+    with open_packer(image, screen := Screen()) as packer:
+        packer.check_room(Done(room_bytes=9_000))  # only what the run reads must fit
+        packer.check_room(Done(room_bytes=20_000, fuse_obstacle="no device"))
+        with pytest.raises(Problem, match=r"it has room for 9\.0 kB"):
+            packer.check_room(Done(room_bytes=9_000, fuse_obstacle="no device"))
+    assert "reading" not in screen.read()
+
+
+@pytest.mark.parametrize("flaw", ["another platform's configuration", "the index's manifests"])
+def test_an_engines_incomplete_archive_is_read(tmp_path, flaw):
+    parts = list_parts([("a", ARCHITECTURE, [BASE], {}), ("a", "s390x", [BASE], {})])
+    documents = {x: json.loads(y) for x, y in parts.items() if y.startswith(b"{")}
+    own, other = (x for x in documents if "architecture" in documents[x])
+    if flaw == "the index's manifests":
+        layer = next(x for x in parts if x not in documents)
+        parts["index.json"] = b'{"manifests": null}'
+        parts["manifest.json"] = json.dumps([{"Config": own, "Layers": [layer]}]).encode()
+    del parts[other]
+    assert read_files(pack(write_parts(tmp_path, parts), machine=MACHINE)) == BEFORE

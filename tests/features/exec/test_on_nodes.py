@@ -797,7 +797,8 @@ def test_a_command_runs_in_an_image_and_names_its_commit(user, tmp_path):
     assert (out, "too little for git log" in text) == (head, True)
     assert "the image has no program awk" in text
     for content in user.lab.folder.glob("cache/images/*/[0-9]*"):
-        content.unlink()  # so any further upload would fail
+        if content.name.isdigit() and content.read_bytes() == Path("/bin/sh").read_bytes():
+            content.unlink()  # so a further upload would fail
     assert user.type("exec", *image)[0] == "own\n"
     assert user.type("exec", *image, "--each", "*.txt", "--", "cat out.txt; : {}")[0].startswith(
         "hello"

@@ -249,7 +249,7 @@ def test_a_file_that_is_no_longer_as_listed_fails_the_run_and_stays(user, tmp_pa
         path.chmod(0o600 if change == "mode" else 0o644)
     out, errors = process.communicate("\n", 120)
     assert (process.returncode, out) == (125, "")
-    assert f"/usr/share/late/{change} of your system cannot be read: it has changed" in errors
+    assert f"/usr/share/late/{change} cannot be read: it has changed" in errors
     assert user.count_copies(secret) == 0
 
 
@@ -263,7 +263,7 @@ def test_a_run_waits_for_a_sleeping_buyer_and_says_so(user):
         (checkout / "gate").touch()
     with user.lab.connect("buyer") as node:
         job = node.jobs.list(limit=1)["jobs"][0]["id"]
-        phase = "it waits for a file of your system"
+        phase = "it waits for a file from your machine"
         wait_until(lambda: phase in json.dumps(node.ask("GET", f"/v1/jobs/{job}/log")), phase, 60)
     os.killpg(process.pid, signal.SIGCONT)
     assert process.communicate(timeout=120)[0] == text

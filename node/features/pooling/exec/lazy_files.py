@@ -23,6 +23,7 @@ from econode.formats.commands.system_messages import (
 )
 from econode.selling.calling import RunFailed
 from node.containers.fuse import FuseServer
+from node.containers.spec import get_container_uid_gid
 from node.features.pooling.runs.hosted import HostedRun
 from node.systems.listing import Listing
 from node.systems.store import SystemStore
@@ -102,6 +103,7 @@ class LazyFiles:
             store.contents.locate,
             lambda tree, index: self._call_soon(partial(self._note_miss, tree, index)),
             lambda: self._call_soon(lambda: self._news.set()),
+            get_container_uid_gid(),
         )
 
     def _call_soon(self, function: Callable[[], None]) -> None:
@@ -122,13 +124,15 @@ class LazyFiles:
 
     def fail_if_waiting(self, file: ListedFile, reason: str) -> None:
         if part := self._awaited.pop(file, None):
-            self._failure = f"{_name(part, file.index)} of your system cannot be read: {reason}"
+            self._failure = f"{_name(part, file.index)} cannot be read: {reason}"
             self._news.set()
 
     def check(self) -> None:
         """Raise RunFailed if the run has read a file that could not be served."""
         if self.server.failure:
-            raise RunFailed("crashed", f"it cannot show your system: {self.server.failure}")
+            raise RunFailed(
+                "crashed", f"it cannot show the files from your machine: {self.server.failure}"
+            )
         if self._failure:
             raise RunFailed("crashed", self._failure)
 
@@ -142,7 +146,7 @@ class LazyFiles:
                     await self._fetch(self._parts[tree], index)
                 except OSError as error:
                     name = _name(self._parts[tree], index)
-                    self._failure = f"{name} of your system cannot be read: {error.strerror}"
+                    self._failure = f"{name} cannot be read: {error.strerror}"
                     break
             self.check()
             with trio.move_on_at(min(self._show_wait(), self._ask_again())):
@@ -204,4 +208,6 @@ class LazyFiles:
 
 
 def _name(part: LazyPart, index: int) -> str:
-    return (part.target + b"/" + part.listing.entries[index].path).decode(errors="replace")[:500]
+    return os.path.join(part.target, part.listing.entries[index].path).decode(errors="replace")[
+        :500
+    ]

@@ -23,6 +23,7 @@ from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers.container import Container, open_container
 from node.containers.host_programs import find_setsid
+from node.containers.image_homes import move_home
 from node.containers.spec import Grants, Mount, Spec
 from node.environments.building import Builder, PreparedEnvironment
 from node.environments.processor import digest_features
@@ -192,7 +193,7 @@ class CommandRunner:
             shared = await workspace.write_files()
             async with (
                 self._systems.lend(run, order.system) as system,
-                workspace.lend_surroundings() as writable,
+                workspace.lend_surroundings(system) as writable,
             ):
                 free_bytes = await self._storage.clear_for_outputs(space)
                 if not free_bytes:
@@ -205,6 +206,11 @@ class CommandRunner:
                 disk_bytes = free_bytes // 2  # results are stored once more
                 spec = replace(spec, image=workspace.image, system=system)
                 spec = replace(spec, caches=writable, disk_bytes=disk_bytes)
+                if order.account is not None and (image := spec.image_tree) is not None:
+                    spec = replace(spec, account=order.account)
+                    spec, warning = await _to_thread(move_home, spec, image)
+                    if warning:
+                        run.warn(warning)
                 self._stop_if_revoked(attempt)
                 await self._record_start(run, spec)
                 return await self._run_container(attempt, order, spec)

@@ -179,6 +179,7 @@ class CommandServer:
             linux=target.linux,
             microarchitecture=target.microarchitecture,
             fuse_obstacle=await self._systems.find_fuse_obstacle(),
+            room_bytes=self._storage.count_room_bytes(),
         )
 
     async def _find_obstacle(self, probe: Probe) -> str:

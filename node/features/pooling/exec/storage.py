@@ -365,6 +365,13 @@ class CommandStorage:
         buyer_quota = quota // 2
         return max(0, min(buyer_quota - used[space], quota - sum(used.values()), free))
 
+    def count_room_bytes(self) -> int:
+        """The most that one buyer could store, if all else were deleted."""
+        self._folder.mkdir(mode=0o700, exist_ok=True)
+        used = sum(space.count_bytes() for space in self.spaces.values())
+        free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
+        return max(0, min(self._node.config.storage.command_bytes_max // 2, free + used))
+
     async def clear_for_outputs(self, space: Space) -> int:
         """Delete cached files if they take most of the quota, and return the free bytes."""
         spaces = self.spaces.values()

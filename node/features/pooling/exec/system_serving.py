@@ -193,7 +193,7 @@ class SystemServer:
                 yield BuyerSystem(shown, links)
                 return
             if not system.is_attended or await self.find_fuse_obstacle():
-                detail = "it no longer has all of your system; run the command again"
+                detail = "it no longer has all files of your system or image; run the command again"
                 raise RunFailed("crashed", detail)
             jobs = self._wants[run.buyer]
             wants = jobs.setdefault(run.record.job, Wants())

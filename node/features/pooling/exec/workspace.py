@@ -12,7 +12,9 @@ from econode.formats.commands.manifest import Entry, Kind, count_bytes, is_valid
 from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
 from econode.formats.commands.revisions import BuyerAbilities
 from identity.errors import InvalidSchema
-from node.containers.spec import Mount
+from node.containers.image_homes import is_filled
+from node.containers.spec import BuyerSystem, Mount
+from node.containers.trees import DiskTree
 from node.features.pooling.exec.storage import CommandStorage, Space
 from node.features.pooling.runs.hosted import HostedRun
 from node.folders.checkout import Entries, check_tree
@@ -104,14 +106,20 @@ class Workspace:
         return mounts
 
     @asynccontextmanager
-    async def lend_surroundings(self) -> AsyncIterator[list[Mount]]:
+    async def lend_surroundings(self, system: BuyerSystem | None) -> AsyncIterator[list[Mount]]:
         """Yield the writable mounts outside the project, and collect their files afterwards."""
         order = self._order
+        image = DiskTree(self.image) if self.image else system and system.image_tree
+        home = os.path.normpath(order.account.home) if order.account else None
+
+        def is_taken(folder: str) -> bool:
+            return folder == home or bool(image and is_filled(image, folder))
+
         if not BuyerAbilities.from_revision(order.revision).manages_outside_files:
             yield []
             return
         try:
-            mounts = create_surroundings(self._command.surroundings, order.path)
+            mounts = create_surroundings(self._command.surroundings, order.path, is_taken)
             caches = self._space.caches
             async with caches.lend(order.path, order.cache, is_empty=order.is_checked) as cache:
                 yield [*mounts, Mount(cache, f"{HOME}/.cache")]

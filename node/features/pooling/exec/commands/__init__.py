@@ -166,6 +166,12 @@ def _exec(
     tools: _With = None,
     system: _System = None,
     image: _Image = None,
+    entrypoint: Annotated[
+        str | None,
+        typer.Option(
+            metavar="PROGRAM", help="With --image: replace its entry point; '' removes it."
+        ),
+    ] = None,
     budget: _Budget = None,
     root: _Root = None,
     include: _Include = None,
@@ -232,6 +238,8 @@ def _exec(
     if not (command[0] if command else forget or (image and each is None)):
         raise typer.BadParameter("expected a command, as in: econode exec -- python train.py")
     _check_system_options(image, system, bool(tools), forget)
+    if entrypoint is not None and not image:
+        raise typer.BadParameter("--entrypoint replaces that of an image: add --image")
     if each is None and all_inputs:
         raise typer.BadParameter("--all-inputs shares inputs: add --each")
     if each is None and columns:
@@ -280,6 +288,7 @@ def _exec(
         is_confirmed=yes,
         tools=tools or [],
         image=image or "",
+        entry_point=entrypoint,
         system=system,
     )
     if dry_run:

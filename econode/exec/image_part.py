@@ -1,0 +1,54 @@
+"""An image as the only part of a system, so that its files can travel when they are first read."""
+
+import os
+import tempfile
+from contextlib import suppress
+
+from msgspec.structs import replace
+
+from econode.folders.chunking import cut_bytes
+from econode.formats.commands.manifest import MANIFEST_BYTES_MAX, Entry, encode_manifest, make_key
+from econode.formats.commands.system_messages import BLOCK_BYTES
+from econode.images.cache import OpenImage
+from econode.images.flattening import NO_CONTENT
+from econode.images.unpacking import BadImage
+from econode.system.reading import ServedPart
+
+
+class ImagePart(ServedPart):
+    """`files` are the entries that may go. Raises BadImage or OSError."""
+
+    def __init__(self, image: OpenImage, files: list[tuple[Entry, int]]) -> None:
+        self._image = image
+        ordered = sorted(files, key=lambda file: file[0].path)
+        self._numbers = [number for _, number in ordered]
+        self._entries = [
+            entry if number == NO_CONTENT else replace(entry, content=image.block_recipes[number])
+            for entry, number in ordered
+        ]
+        listing = encode_manifest(self._entries)
+        if not 0 < len(listing) <= MANIFEST_BYTES_MAX:
+            raise BadImage(f"the list of its files has {len(listing):,} bytes", "make it smaller")
+        super().__init__(b"/", cut_bytes(listing)[0])
+        self.listing_file = image.folder / f"{self.id.hex()}.listing"
+        if not self.listing_file.exists() or self.listing_file.read_bytes() != listing:
+            with tempfile.NamedTemporaryFile(dir=image.folder, delete=False) as draft:
+                draft.write(listing)
+            os.replace(draft.name, self.listing_file)
+
+    @property
+    def entries(self) -> list[Entry]:
+        return self._entries
+
+    def locate(self, index: int) -> bytes:
+        return b"%b/%d" % (bytes(self._image.folder), self._numbers[index])
+
+    def read_block(self, index: int, number: int) -> bytes | None:
+        with suppress(OSError), open(self.locate(index), "rb", 0) as file:
+            block = os.pread(file.fileno(), BLOCK_BYTES, number * BLOCK_BYTES)
+            return block if make_key(block) == self.get_key(index, number) else None
+        return None
+
+    def distrust(self, index: int) -> None:
+        with suppress(OSError):
+            self._image.discard()

@@ -1,0 +1,77 @@
+"""An image behaves as under `docker run -v`, on a network that `up` and `join` have made."""
+
+import os
+import shutil
+import tempfile
+from pathlib import Path
+
+import pytest
+
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.containers.images import make_layer, make_system, pack_tree, write_layout
+from tests.containers.systems import require_fuse
+from tests.features.exec.test_on_nodes import lab, user  # noqa: F401
+
+USERS = b"root:x:0:0::/root:/bin/sh\njovyan:x:1001:100::/home/jovyan:/bin/sh\n"
+FILES = {
+    "etc/passwd": USERS,
+    "etc/group": b"root:x:0:\nusers:x:100:\n",
+    "home/jovyan/.local/lib/settings": b"filled\n",
+    "home/jovyan/.cache/model": b"cached\n",
+    "root/.local/lib/settings": b"filled\n",
+    "root/.cache/model": b"cached\n",
+}
+SCRIPT = """id -un; id -u; echo $HOME; cat ~/.local/lib/settings ~/.cache/model
+echo changed >~/.local/lib/settings && echo new >~/.local/lib/new && echo run >>~/.cache/runs
+cat ~/.cache/runs; grep CapEff /proc/self/status"""
+NO_CAPABILITY = "CapEff:\t0000000000000000\n"
+
+
+@pytest.fixture(scope="module")
+def programs(tmp_path_factory):
+    return pack_tree(make_system(tmp_path_factory.mktemp("tree"), "sh cat echo id grep ls"))
+
+
+def run(user, image, way, *words):  # noqa: F811
+    if way == "attended":
+        return user.type("exec", "-y", "--image", image, *words)
+    job = user.type("exec", "-y", "--detach", "--image", image, *words)[0].strip()
+    return user.type("job", "logs", "-f", job)[0], user.type("job", "fetch", job)[1]
+
+
+@pytest.mark.parametrize("way", ["attended", "detached"])
+@pytest.mark.parametrize(
+    ("name", "uid", "home"), [("jovyan", 1001, "/home/jovyan"), ("root", 1000, "/root")]
+)
+def test_the_user_has_its_name_and_a_filled_home(user, programs, tmp_path, way, name, uid, home):  # noqa: F811
+    image = write_layout(tmp_path / "image", programs, make_layer(*FILES.items()), User=name)
+    for runs in ("run\n", "run\nrun\n"):  # the image stays as it is, and ~/.cache is kept
+        out, errors = run(user, image, way, "sh", "-ec", SCRIPT)
+        assert out == f"{name}\n{uid}\n{home}\nfilled\ncached\n{runs}{NO_CAPABILITY}", errors
+    kept = list(user.folder.glob("econode-results/**/.local/lib/new"))
+    assert [path.read_text() for path in kept] == ["new\n"] * 2
+
+
+@pytest.mark.parametrize("way", ["attended", "detached"])
+def test_the_project_covers_only_its_own_path(user, programs, tmp_path, way):  # noqa: F811
+    user.folder = Path(tempfile.mkdtemp(dir=Path.home().resolve()))
+    try:
+        top = user.folder.parts[1]
+        files = {f"{top}/toolbox/tool": b"a tool\n", f"{user.folder}/hidden"[1:]: b"x"}
+        image = write_layout(tmp_path / "image", programs, make_layer(*files.items()))
+        script = f"cat /{top}/toolbox/tool; ls; echo 1 >made.txt"
+        assert run(user, image, way, "sh", "-ec", script)[0] == "a tool\n"
+        assert os.listdir(user.folder) == ["made.txt"]
+    finally:
+        shutil.rmtree(user.folder)
+
+
+def test_a_run_starts_before_its_image_has_arrived(user, programs, tmp_path):  # noqa: F811
+    require_fuse()
+    layer = make_layer(("data/unread", unread := os.urandom(300_001)), ("data/read", b"read\n"))
+    image = write_layout(tmp_path / "image", programs, layer, Entrypoint=["echo"])
+    assert run(user, image, "attended", "cat", "/data/read")[0] == "cat /data/read\n"
+    for words in (("--entrypoint", "", "cat"), ("--entrypoint", "cat")):
+        assert run(user, image, "attended", *words, "/data/read")[0] == "read\n"
+    stored = (user.lab.folder / "seller/commands").rglob("*")
+    assert not any(unread[:100] in path.read_bytes() for path in stored if path.is_file())
