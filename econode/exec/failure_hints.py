@@ -2,7 +2,7 @@
 
 import os
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 from econode.environments.program_packages import advise_options, suggest_option
 from econode.exec.dependencies import list_runner_folders
@@ -36,10 +36,16 @@ _SYSTEM_FOLDERS = (b"/dev", b"/etc", b"/proc", b"/run", b"/sys")
 class FailureHints(Notices):
     """The lines about a shipment whose command has failed."""
 
-    def explain_failure(self, output: bytes, has_image: bool = False) -> Iterator[str]:
-        """Name the paths in a failed command's output that exist here, but did not go."""
+    def explain_failure(
+        self, output: bytes, has_image: bool = False, installations: Sequence[bytes] = ()
+    ) -> Iterator[str]:
+        """Name the paths in a failed command's output that exist here, but did not go.
+
+        The `installations` have gone with the system.
+        """
         words = {word for pattern in _PATH_WORDS for word in pattern.findall(output)}
         paths = {self._to_path(_to_local(word)) for word in words if word.strip(b"./")}
+        paths = {path for path in paths if not is_within(path, *installations)}
         causes = {path: cause for path in paths if (cause := self._explain_absence(path))}
         if causes:
             reasons = self._names.summarize_reasons(causes)

@@ -5,11 +5,12 @@ from contextlib import suppress
 
 from econode.folders.scope import is_within
 from econode.folders.shipment import Shipment
-from econode.formats.commands.container_paths import find_mount_obstacle
+from econode.formats.commands.container_paths import find_mount_obstacle, is_system_path
 from econode.formats.commands.messages import INCLUDED_MOUNTS_MAX
 from econode.machine.cache_folder import find_model_cache, find_user_cache, read_path_variable
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
+from econode.project.ignoring import IGNORE_FILE
 
 _CACHE_VARIABLES = (
     *("HF_DATASETS_CACHE", "SENTENCE_TRANSFORMERS_HOME", "TORCH_HOME", "NLTK_DATA"),
@@ -28,6 +29,11 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
     for path in shipment.scope.list_outside_includes():
         if path not in shipment.scan.included:
             continue  # a notice says why
+        if is_within(path, b"/etc") or is_system_path(os.fsdecode(path)):
+            remedy = "--system sends your system. An edited setting then also needs a line !NAME in"
+            remedy += f" a file {IGNORE_FILE} beside it"
+            detail = f"expected a path apart from the system, got {os.fsdecode(path)!r}"
+            raise Problem("invalid-request", detail, where="--include", remedy=remedy)
         if obstacle := find_mount_obstacle(os.fsdecode(path)):
             raise Problem("invalid-request", obstacle, where="--include")
         sources[path] = path

@@ -109,6 +109,11 @@ class ProjectPacker:
             supplier = sending.Supplier(seller, files.parts, self._display)
             self._supplies[seller.peer] = supplier.start()
 
+    def explain_difference(self) -> Iterator[str]:
+        """Why a run on this machine may differ from one in a copy of its system."""
+        if self._system is not None:
+            yield from self._system.explain_difference()
+
     def explain_failure(self, peers: Collection[str], output: bytes = b"") -> Iterator[str]:
         """What the choice of system may have to do with a command's failure at these sellers."""
         if line := self._checker.system.make_advice(peers).explain_failure():

@@ -96,7 +96,7 @@ def _place(launch: Launch, bid: CommandBid) -> tuple[RemoteCommand, Order]:
     cores = bid.cores if borrows else launch.options.cores or bid.free_cores or bid.cores
     where = f"will run at {seller.name}, which is busy," if bid.wait_s else f"runs at {seller.name}"
     where = f"will run at {seller.name}" if launch.chain else where
-    terms = _describe_terms(bid, cores, borrows)
+    terms = _describe_terms(bid, cores, borrows, starts_later=launch.chain is not None)
     parts = [f"job {launch.job} {where} {terms}", launch.auction.explain_win(bid)]
     is_intended = launch.options.on is not None or launch.checker.terms[bid.peer].gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
@@ -149,19 +149,19 @@ def _wait_or_withdraw(launch: Launch, bid: CommandBid, command: RemoteCommand) -
     return None
 
 
-def _describe_terms(bid: CommandBid, cores: int, borrows: bool) -> str:
+def _describe_terms(bid: CommandBid, cores: int, borrows: bool, starts_later: bool = False) -> str:
     rate = bid.rate
     size = format_count(cores, "core")
     price = f"{3_600 * rate * cores:,.0f} credits an hour"
     if borrows and cores > 1:
-        size = _describe_borrowing(bid)
+        size = _describe_borrowing(bid, starts_later)
         price = f"{3_600 * rate:,.0f} credits an hour for each busy one"
     return f"on {size}, for {price if rate else 'free'}"
 
 
-def _describe_borrowing(bid: CommandBid) -> str:
+def _describe_borrowing(bid: CommandBid, starts_later: bool) -> str:
     """A command counts only the cores that nobody else has reserved at its start."""
-    if bid.wait_s or not bid.free_cores:
+    if starts_later or bid.wait_s or not bid.free_cores:
         return f"those of its {bid.cores} cores that are then free"
     size = "1 core" if bid.free_cores == 1 else f"up to {bid.free_cores} cores"
     if bid.free_cores < bid.cores:
@@ -418,7 +418,9 @@ def _explain_failure(launch: Launch, seller: Seller, output: bytes) -> None:
     from econode.exec.failure_hints import FailureHints  # slow to import
 
     hints = FailureHints(launch.packer.shipment, launch.consent, launch.options.argv)
-    for line in hints.explain_failure(output, bool(launch.options.image)):
+    use = launch.checker.system.uses.get(seller.peer)
+    installations = [path for part in use.installations for path in part.targets] if use else []
+    for line in hints.explain_failure(output, bool(launch.options.image), installations):
         launch.display.print_status(line)
     launch.explain_system([seller.peer], output)
 

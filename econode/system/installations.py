@@ -8,7 +8,12 @@ from contextlib import suppress
 from functools import cached_property
 
 from econode.folders.scope import holds_home, is_within
-from econode.formats.commands.container_paths import BASE_PARTS, find_part_obstacle, is_system_path
+from econode.formats.commands.container_paths import (
+    BASE_PARTS,
+    HOME,
+    find_part_obstacle,
+    is_system_path,
+)
 from econode.project.filtering import is_environment
 from econode.system.parts import LOCAL, Part, PartKind
 
@@ -16,6 +21,7 @@ _PATH_VARIABLES = (
     *("LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "PKG_CONFIG_PATH", "CMAKE_PREFIX_PATH"),
     *("JAVA_HOME", "CUDA_HOME", "GOROOT", "RUSTUP_HOME"),
 )
+_LOCALE = re.compile(r"(LANG|LANGUAGE|LC_(?!TERMINAL)[A-Z]+)=[\w.@:-]{1,100}")
 _UNUSABLE = re.compile(rb"^/(snap|nix|gnu|run|mnt/[a-z]|var/lib/(flatpak|snapd))/|/shims/")
 """Programs there need a service, a store, Windows or a version manager's private state."""
 _NODE_PACKAGE = re.compile(rb".*?/node_modules/(@[^/]+/)?[^/]+")
@@ -145,7 +151,7 @@ class Installations:
         self._found[real] = known
 
     def list_variables(self, parts: Sequence[Part]) -> dict[str, str]:
-        """PATH and similar variables, with only those folders that a container will have."""
+        """The locale, and PATH and the like with only those folders that a container will have."""
         targets = [target for part in parts for target in part.targets]
         variables = {}
         for name in ("PATH", *_PATH_VARIABLES):
@@ -154,7 +160,21 @@ class Installations:
             kept = dict.fromkeys(filter(None, (_locate(path, targets) for path in paths)))
             if kept:
                 variables[name] = os.fsdecode(b":".join(kept))
-        return variables
+        return variables | {
+            x: y for x, y in self._variables.items() if _LOCALE.fullmatch(f"{x}={y}")
+        }
+
+    def list_targets(self, part: Part) -> list[bytes]:
+        """All paths of a part in a container, whose home directory has another path than here."""
+        homes = dict.fromkeys((self._home, os.path.expanduser(b"~").rstrip(b"/")))
+        below = (x[len(y) :] for x in part.targets for y in homes if x.startswith(y + b"/"))
+        return [*part.targets, *dict.fromkeys(HOME.encode() + path for path in below)]
+
+    def list_unusable(self) -> list[bytes]:
+        """The folders on the PATH whose programs cannot go. Environments stand in for pyenv's."""
+        folders = dict.fromkeys(_list_paths(self._variables.get("PATH", "")))
+        unusable = (x for x in folders if _UNUSABLE.search(x + b"/") and os.path.isdir(x))
+        return [folder for folder in unusable if not folder.endswith(b"pyenv/shims")]
 
 
 def is_covered(path: bytes, parts: Iterable[Part]) -> bool:

@@ -17,6 +17,7 @@ from devnet.bench.report import Recorder, Report
 from devnet.bench.sharing.bare_node import ROOT_VARIABLE
 from devnet.bench.sharing.exec_image import write_archive
 from devnet.bench.sharing.exec_ways import Exec
+from econode.exec.environment import SNAPSHOT_BYTES_MAX
 from node.problem import Problem
 
 _PROGRAMS = ("debootstrap", "latexmk", "pdflatex", "make", "gcc")
@@ -49,6 +50,8 @@ def measure(rounds: int, directory: Path | None) -> Report:
         top = Path(name).resolve()
         _install_debian(top / "bare", "bubblewrap,ca-certificates,libsqlite3-0,python3")
         _install_debian(top / "compilers", "gcc,libc6-dev,make")
+        with (top / "compilers/padding").open("wb") as file:  # see `_compare_builds`
+            file.truncate(SNAPSHOT_BYTES_MAX)
         image = write_archive(top, top / "compilers")
         with open_bare_pair(top, top / "bare") as way:
             (paper := top / "paper").mkdir()
@@ -112,6 +115,8 @@ def _compare_builds(recorder: Recorder, way: Exec, project: Path, image: Path, r
             for x in range(_FUNCTIONS)
         ]
         (project / f"part{number}.c").write_text("\n".join(lines) + "\n")
+    # The control is an image on the seller's disk. A detached job leaves a large one there whole.
+    way.run(project, ["true"], ["--detach", "--image", str(image)])
     ways = {"the system": ("--system",), "an image": ("--image", str(image))}
     times = [[_time(way, project, _BUILD, *x) for x in ways.values()] for _ in range(rounds + 1)]
     for name, (_, *later) in zip(ways, zip(*times, strict=True), strict=True):

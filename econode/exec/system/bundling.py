@@ -62,7 +62,8 @@ class SystemBundle:
             path = b"%b/%d" % (LISTINGS_FOLDER, number)
             environment.entries[path] = Entry(path, Kind.FILE, each.summary.recipe, 0o644)
             environment.locations[path] = bytes(each.cache.locate(each.summary))
-            parts += [SystemPart(x, each.summary.recipe) for x in each.cache.part.targets]
+            targets = self._chooser.installations.list_targets(each.cache.part)
+            parts += [SystemPart(target, each.summary.recipe) for target in targets]
         if len(parts) > SYSTEM_PARTS_MAX:
             detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
@@ -81,11 +82,16 @@ class SystemBundle:
                     raise _explain_staying(
                         needed, path, path[len(part.top) + 1 :] in summary.private
                     )
-                if names := _list_shadowed(path, folders):
-                    self._display.print_status_once(
-                        f"{os.fsdecode(path)} stays here, so the command finds the system's"
-                        f" {join_few(names)} instead; --dry-run says why"
-                    )
+                self._name_shadowed(path, folders)
+        for folder in self._chooser.installations.list_unusable():
+            self._name_shadowed(folder, [folder])
+
+    def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
+        if names := _list_shadowed(path, folders):
+            self._display.print_status_once(
+                f"{os.fsdecode(path)} stays here, so the command finds the system's"
+                f" {join_few(names)} instead; --dry-run says why"
+            )
 
     def _name_new_installations(self, use: SystemUse) -> None:
         if new := list(self._chooser.list_new_installations(use)):
@@ -123,6 +129,14 @@ class SystemBundle:
 
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
         return Meter(self._display, f"listing {top}, once:", total).add
+
+    def explain_difference(self) -> Iterator[str]:
+        """Name the edited settings, which only a run on this machine has."""
+        from econode.exec.system.offering import list_staying, name_few
+
+        summaries = {part: listed.summary for part, listed in self._listed.items()}
+        if edited := list_staying(summaries, "edited"):
+            yield f"this machine has edited settings that the partner lacks: {name_few(edited)}"
 
     def explain_failure(self, output: bytes) -> Iterator[str]:
         """Name the files of the system that have stayed here, if a failed command may need one."""

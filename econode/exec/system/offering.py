@@ -54,7 +54,7 @@ def describe_offer(uses: Sequence["SystemUse"], lead: str) -> Iterator[str]:
         line = f"{lead}your system: /usr, and its packages' unmodified settings"
         line += f" ({files:,} files, {format_bytes(size)})"
         if edited := list_staying(summaries, "edited"):
-            line += f". {format_count(len(edited), 'edited file')} of /etc will stay here"
+            line += f". {format_count(len(edited), 'edited file')} will stay: {name_few(edited)}"
         yield line
     if installations:
         names = ", ".join(

@@ -48,6 +48,8 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
             f"stays  {top}/{os.fsdecode(x)}: it may hold a secret" for x in summary.withheld
         )
         yield from (f"stays  {top}/{os.fsdecode(x)}: not all may read it" for x in summary.private)
+    for folder in installations.list_unusable():
+        yield f"stays  {os.fsdecode(folder)}: its programs need a version manager, store or service"
     yield "stays  the GPU's driver, the kernel's modules, manuals, /usr/src and the rest of /etc"
 
 

@@ -166,6 +166,9 @@ def _finish(launch: Launch, checks: Checks, verdict: Verdict, report: Report) ->
         launch.explain_system([witness.peer for witness in verdict.results])
     reporter.finish(report, may_ask=not launch.options.is_confirmed)
     if exit_code is None:
+        if not all(witness.peer for witness in verdict.results):
+            for line in launch.packer.explain_difference():
+                display.print_status(line)
         versions = checks.name_versions()
         remedy = f"the output and the files are in {versions}" if versions else ""
         raise Problem(verdict.finding.value, sentence, remedy=remedy)

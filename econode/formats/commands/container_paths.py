@@ -25,7 +25,10 @@ def is_system_path(path: str) -> bool:
 
 def find_part_obstacle(path: str) -> str:
     """Like `find_mount_obstacle`, for a part of a buyer's system."""
-    return "" if path in (*BASE_PARTS, "/usr/local", "/") else find_mount_obstacle(path)
+    if path in (*BASE_PARTS, "/usr/local", "/"):
+        return ""
+    is_in_home = path.startswith(f"{HOME}/")
+    return find_mount_obstacle(path.replace(HOME, "/home", 1) if is_in_home else path)
 
 
 def find_mount_obstacle(path: str) -> str:

@@ -22,7 +22,7 @@ FILES = {
     "root/.cache/model": b"cached\n",
 }
 SCRIPT = """id -un; id -u; echo $HOME; cat ~/.local/lib/settings ~/.cache/model
-echo changed >~/.local/lib/settings && echo new >~/.local/lib/new && echo run >>~/.cache/runs
+echo changed >~/.local/lib/settings && echo new >~/new.txt && echo run >>~/.cache/runs
 cat ~/.cache/runs; grep CapEff /proc/self/status"""
 NO_CAPABILITY = "CapEff:\t0000000000000000\n"
 
@@ -48,7 +48,7 @@ def test_the_user_has_its_name_and_a_filled_home(user, programs, tmp_path, way, 
     for runs in ("run\n", "run\nrun\n"):  # the image stays as it is, and ~/.cache is kept
         out, errors = run(user, image, way, "sh", "-ec", SCRIPT)
         assert out == f"{name}\n{uid}\n{home}\nfilled\ncached\n{runs}{NO_CAPABILITY}", errors
-    kept = list(user.folder.glob("econode-results/**/.local/lib/new"))
+    kept = list(user.folder.glob("econode-results/**/HOME/new.txt"))
     assert [path.read_text() for path in kept] == ["new\n"] * 2
 
 

@@ -187,6 +187,13 @@ def test_a_program_that_stays_is_not_silently_replaced(user, tmp_path):
     user.variables["PATH"] = f"{folder}:{user.variables['PATH']}"
     assert "not every user may read" in user.exec("--system", "greet", code=125)[1]
     assert "finds the system's greet instead" in user.exec("sh", "-c", "greet")[1]
+    (folder / "greet").chmod(0o755)
+    user.variables["LANG"] = "de_DE.UTF-8"
+    script = "$HOME/bin/greet; echo $LANG; ls $HOME/bin/greet; false"
+    out, errors = user.exec("--system", "sh", "-c", script, code=1)
+    assert (out.splitlines()[:2], "did not go" in errors) == (["mine", "de_DE.UTF-8"], False)
+    user.variables["PATH"] = f"{folder.rename(folder.with_name('shims'))}:/usr/bin"
+    assert "shims stays here, so the command finds" in user.exec("sh", "-c", "greet")[1]
 
 
 def test_a_no_is_remembered_until_the_owner_types_the_option(user):

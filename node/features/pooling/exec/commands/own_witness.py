@@ -139,9 +139,14 @@ class OwnWitness:
         variables = {"PATH": SYSTEM_PATH, "HF_HUB_OFFLINE": "1"}
         if self._system is not None:  # the other run has these installations, too
             parts = self._system.installations
-            variables |= self._launch.checker.system.installations.list_variables(parts)
+            installations = self._launch.checker.system.installations
+            variables |= installations.list_variables(parts)
             taken = [mount.target for mount in mounts]
-            pairs = ((os.fsdecode(x.top), os.fsdecode(y)) for x in parts for y in x.targets)
+            pairs = (
+                (os.fsdecode(x.top), os.fsdecode(y))
+                for x in parts
+                for y in installations.list_targets(x)
+            )
             mounts += [Mount(Path(top), y) for top, y in pairs if not is_within(y, *taken)]
         variables["PATH"] = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), variables["PATH"]])
         zone, _ = including.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
