@@ -264,7 +264,7 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
         shipment = pack(project, consent.make_scope([hidden]), None)
         packer = SimpleNamespace(shipment=shipment, _consent=consent, environments={})
         packer._may_get_files = partial(ProjectPacker._may_get_files, packer)
-        system = SimpleNamespace(is_agreed=lambda _: False)
+        system = SimpleNamespace(is_agreed=lambda _: False, uses={})
         packer._checker = SimpleNamespace(system=system)
         for is_typed, expected in ((None, ["agreed"]), (True, [])):
             packer._options = SimpleNamespace(system=is_typed)

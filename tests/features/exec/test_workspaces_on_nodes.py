@@ -240,7 +240,8 @@ async def test_an_agent_serves_tests_edits_and_tests_again(lab, user):
         assert (await call(agent, "cancel_command", job=found["job"]))["exit_code"] == 137
         assert "other options" in await step(command="true", cores=2)
         missing = await call(agent, "run_command", command="echo 'sh: jq: not found'; exit 1")
-        assert '"tools": ["jq' in missing["notes"][-1]
+        assert '"tools": ["jq' in missing["notes"][-2]
+        assert "the owner can let it run" in missing["notes"][-1]
     user.wait_idle()
 
 
