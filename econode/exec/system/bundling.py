@@ -1,15 +1,13 @@
-"""Lists the user's system for a job, and takes it to the sellers for which it is agreed."""
+"""Lists the user's system for a job, for the sellers to which it may go."""
 
 import os
-import threading
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
 from econode.exec.display import Meter
-from econode.exec.environment import Environment
-from econode.exec.link import Seller
+from econode.exec.environment import Environment, SystemFiles
 from econode.exec.open_job import OpenJob
 from econode.exec.paths import join_few
 from econode.exec.system.choosing import SystemChooser, SystemUse
@@ -42,21 +40,13 @@ class SystemBundle:
         self._chooser = chooser
         self._caches = {part: PartCache(part) for part in list_base_parts()}
         self._listed: dict[Part, ListedPart] = {}
-        self._parts_by_seller: dict[str, list[ListedPart]] = {}
-        self._stops: dict[str, threading.Event] = {}
         self._checked_s = time.monotonic()
         for cache in self._caches.values():  # this goes on while the bids and probes travel
             cache.begin_check()
 
     def close(self) -> None:
-        self.stop_supplying()
         for cache in self._caches.values():
             cache.end_check()
-
-    def stop_supplying(self) -> None:
-        """From now on, no seller gets a further file until `send` is called for it."""
-        while self._stops:
-            self._stops.popitem()[1].set()
 
     def add_to(self, environment: Environment, use: SystemUse) -> None:
         assert not use.list_open()
@@ -64,22 +54,23 @@ class SystemBundle:
         wanted = [*list_base_parts(), *use.installations]
         self._list(wanted)
         listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
-        self._parts_by_seller[use.bid.peer] = listed
+        reason = use.whole_copy_reason
+        environment.system_files = SystemFiles(listed, "your system", reason, use.bid)
         environment.entries[LISTINGS_FOLDER] = Entry(LISTINGS_FOLDER, Kind.FOLDER)
         parts = []
         for number, each in enumerate(listed):
             path = b"%b/%d" % (LISTINGS_FOLDER, number)
             environment.entries[path] = Entry(path, Kind.FILE, each.summary.recipe, 0o644)
             environment.locations[path] = bytes(each.cache.locate(each.summary))
-            parts += [SystemPart(x, each.summary.recipe) for x in each.cache.part.targets]
+            targets = self._chooser.installations.list_targets(each.cache.part)
+            parts += [SystemPart(target, each.summary.recipe) for target in targets]
         if len(parts) > SYSTEM_PARTS_MAX:
             detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
         variables = self._chooser.installations.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
         self._check_programs(wanted, use, search_path.split(b":"))
-        is_attended = not use.whole_copy_reason
-        environment.system = System(tuple(parts), list_root_links(), search_path, is_attended)
+        environment.system = System(tuple(parts), list_root_links(), search_path, not reason)
         environment.variables = variables | environment.variables
 
     def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
@@ -91,11 +82,16 @@ class SystemBundle:
                     raise _explain_staying(
                         needed, path, path[len(part.top) + 1 :] in summary.private
                     )
-                if names := _list_shadowed(path, folders):
-                    self._display.print_status_once(
-                        f"{os.fsdecode(path)} stays here, so the command finds the system's"
-                        f" {join_few(names)} instead; --dry-run says why"
-                    )
+                self._name_shadowed(path, folders)
+        for folder in self._chooser.installations.list_unusable():
+            self._name_shadowed(folder, [folder])
+
+    def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
+        if names := _list_shadowed(path, folders):
+            self._display.print_status_once(
+                f"{os.fsdecode(path)} stays here, so the command finds the system's"
+                f" {join_few(names)} instead; --dry-run says why"
+            )
 
     def _name_new_installations(self, use: SystemUse) -> None:
         if new := list(self._chooser.list_new_installations(use)):
@@ -134,15 +130,13 @@ class SystemBundle:
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
         return Meter(self._display, f"listing {top}, once:", total).add
 
-    def send(self, seller: Seller, use: SystemUse) -> None:
-        """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
-        from econode.exec.system import sending
+    def explain_difference(self) -> Iterator[str]:
+        """Name the edited settings, which only a run on this machine has."""
+        from econode.exec.system.offering import list_staying, name_few
 
-        parts = self._parts_by_seller[seller.peer]
-        if use.whole_copy_reason:
-            sending.send_whole_copy(seller, parts, use, self._display)
-        elif seller.peer not in self._stops:
-            self._stops[seller.peer] = sending.Supplier(seller, parts, self._display).start()
+        summaries = {part: listed.summary for part, listed in self._listed.items()}
+        if edited := list_staying(summaries, "edited"):
+            yield f"this machine has edited settings that the partner lacks: {name_few(edited)}"
 
     def explain_failure(self, output: bytes) -> Iterator[str]:
         """Name the files of the system that have stayed here, if a failed command may need one."""

@@ -187,6 +187,13 @@ def test_a_program_that_stays_is_not_silently_replaced(user, tmp_path):
     user.variables["PATH"] = f"{folder}:{user.variables['PATH']}"
     assert "not every user may read" in user.exec("--system", "greet", code=125)[1]
     assert "finds the system's greet instead" in user.exec("sh", "-c", "greet")[1]
+    (folder / "greet").chmod(0o755)
+    user.variables["LANG"] = "de_DE.UTF-8"
+    script = "$HOME/bin/greet; echo $LANG; ls $HOME/bin/greet; false"
+    out, errors = user.exec("--system", "sh", "-c", script, code=1)
+    assert (out.splitlines()[:2], "did not go" in errors) == (["mine", "de_DE.UTF-8"], False)
+    user.variables["PATH"] = f"{folder.rename(folder.with_name('shims'))}:/usr/bin"
+    assert "shims stays here, so the command finds" in user.exec("sh", "-c", "greet")[1]
 
 
 def test_a_no_is_remembered_until_the_owner_types_the_option(user):
@@ -249,7 +256,7 @@ def test_a_file_that_is_no_longer_as_listed_fails_the_run_and_stays(user, tmp_pa
         path.chmod(0o600 if change == "mode" else 0o644)
     out, errors = process.communicate("\n", 120)
     assert (process.returncode, out) == (125, "")
-    assert f"/usr/share/late/{change} of your system cannot be read: it has changed" in errors
+    assert f"/usr/share/late/{change} cannot be read: it has changed" in errors
     assert user.count_copies(secret) == 0
 
 
@@ -263,7 +270,7 @@ def test_a_run_waits_for_a_sleeping_buyer_and_says_so(user):
         (checkout / "gate").touch()
     with user.lab.connect("buyer") as node:
         job = node.jobs.list(limit=1)["jobs"][0]["id"]
-        phase = "it waits for a file of your system"
+        phase = "it waits for a file from your machine"
         wait_until(lambda: phase in json.dumps(node.ask("GET", f"/v1/jobs/{job}/log")), phase, 60)
     os.killpg(process.pid, signal.SIGCONT)
     assert process.communicate(timeout=120)[0] == text
