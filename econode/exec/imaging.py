@@ -120,6 +120,8 @@ class ImagePacker:
         variables, secret_names = screening.split_variables(image)
         self._name_withheld(secret_names, secret_files)
         variables.pop("HOME", None)  # the seller sets it, to a folder that can be written
+        if _starts_tini(image):  # it is not process 1 here, and would warn of that in each run
+            variables.setdefault("TINI_SUBREAPER", "1")
         environment.variables = variables | environment.variables
         environment.has_file = image.has_file
         if self._options.uses_entry_point:
@@ -172,6 +174,11 @@ class ImagePacker:
             detail = f"the image {self._options.image} has no command of its own"
             raise Problem("bad-image", detail, remedy="write one after --")
         return replace(self._options, argv=argv, uses_entry_point=False)
+
+
+def _starts_tini(image: OpenImage) -> bool:
+    words = image.settings.entrypoint or image.settings.cmd or [""]
+    return os.path.basename(words[0]).partition("-")[0] == "tini"
 
 
 def _list_files(image: OpenImage, secret_files: list[bytes]) -> list[tuple[Entry, int]]:

@@ -355,6 +355,14 @@ def test_the_images_own_command_finds_its_files(tmp_path, settings, typed, expec
     assert screen.read().count("reading the image") == 1
 
 
+@pytest.mark.parametrize(
+    ("program", "value"), [("tini", "1"), ("/sbin/tini-static", "1"), ("/start", None)]
+)
+def test_tini_is_told_that_it_is_not_the_first_process(tmp_path, program, value):
+    image = write_layout(tmp_path / "image", make_layer(("a", b"a")), Entrypoint=[program, "--"])
+    assert pack(image).variables.get("TINI_SUBREAPER") == value
+
+
 def test_an_image_that_cannot_fit_is_refused_before_it_is_read(tmp_path):
     image = write_layout(tmp_path, make_layer(("a", os.urandom(10_000))))
     with open_packer(image, screen := Screen()) as packer:
