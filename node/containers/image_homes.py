@@ -5,10 +5,12 @@ Where no overlay can be mounted, the home stays apart, and has links to the imag
 """
 
 import os
+import stat
 import subprocess
 import sys
 import tempfile
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -20,6 +22,7 @@ from node.containers.trees import Tree, has_mount_point
 from node.native import folders
 
 _LINKS_MAX = 1_000
+_OPAQUE = "user.overlay.opaque"
 
 
 def is_filled(tree: Tree, folder: str) -> bool:
@@ -51,6 +54,30 @@ def move_home(spec: Spec, tree: Tree) -> tuple[Spec, str]:
     filled = [mount.target for mount in move(writable) if is_filled(tree, mount.target)]
     mounts, caches = move(spec.mounts), move(spec.caches)
     return replace(spec, home=home, mounts=mounts, caches=caches, filled=filled), ""
+
+
+def forget_deletions(upper: Path) -> None:
+    """Remove the marks by which an overlay hides an image's files. Blocks; raises OSError.
+
+    No container may use `upper` meanwhile. A mark is a device, or an attribute of a folder.
+    """
+    pending = [str(upper)]
+    while pending:
+        folder = pending.pop()
+        if sys.platform == "linux":
+            with suppress(OSError):
+                os.removexattr(folder, _OPAQUE, follow_symlinks=False)
+        with os.scandir(folder) as listing:
+            for entry in listing:
+                if entry.is_dir(follow_symlinks=False):
+                    pending.append(entry.path)
+                elif _is_device(entry):
+                    os.unlink(entry.path)
+
+
+def _is_device(entry: os.DirEntry[str]) -> bool:
+    is_file = entry.is_file(follow_symlinks=False)  # this needs no system call
+    return not is_file and stat.S_ISCHR(entry.stat(follow_symlinks=False).st_mode)
 
 
 def _link_files(tree: Tree, home: str, writable: Path) -> None:

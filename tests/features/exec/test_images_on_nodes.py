@@ -29,7 +29,9 @@ NO_CAPABILITY = "CapEff:\t0000000000000000\n"
 
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
-    return pack_tree(make_system(tmp_path_factory.mktemp("tree"), "sh cat echo id grep ls"))
+    return pack_tree(
+        make_system(tmp_path_factory.mktemp("tree"), "sh cat echo id grep ls mkdir rm")
+    )
 
 
 def run(user, image, way, *words):  # noqa: F811
@@ -64,6 +66,15 @@ def test_the_project_covers_only_its_own_path(user, programs, tmp_path, way):  #
         assert os.listdir(user.folder) == ["made.txt"]
     finally:
         shutil.rmtree(user.folder)
+
+
+def test_what_a_run_deletes_in_the_images_cache_is_back_in_the_next(user, programs, tmp_path):  # noqa: F811
+    files = {f"root/.cache/{name}": b"cached\n" for name in ("file", "gone/file", "new/file")}
+    image = write_layout(tmp_path / "image", programs, make_layer(*files.items()))
+    script = "cd ~/.cache; rm -r file gone new; mkdir new; echo kept >new/own; ls . new"
+    assert run(user, image, "attended", "sh", "-ec", script)[0] == ".:\nnew\n\nnew:\nown\n"
+    script = "cd ~/.cache; cat file gone/file new/file new/own"
+    assert run(user, image, "attended", "sh", "-ec", script)[0] == "cached\n" * 3 + "kept\n"
 
 
 def test_a_run_starts_before_its_image_has_arrived(user, programs, tmp_path):  # noqa: F811

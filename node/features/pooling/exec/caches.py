@@ -16,6 +16,7 @@ from pathlib import Path
 import trio
 
 from econode.formats.commands.manifest import ENTRIES_MAX
+from node.containers.image_homes import forget_deletions
 from node.native import folders
 
 
@@ -81,6 +82,7 @@ class HomeCaches:
         try:
             path.chmod(0o700)
             size = folders.measure([path], ENTRIES_MAX, is_counted)
+            forget_deletions(path)  # they would hide files of later images, too
         except (folders.Unmeasurable, OSError):
             size = 0
         if not size:
