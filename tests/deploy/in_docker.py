@@ -12,12 +12,14 @@ import stat
 import subprocess
 import sys
 import sysconfig
+import tempfile
 import urllib.error
 import urllib.request
 from pathlib import Path
 
 import pytest
 
+from tests.deploy import small_images
 from tests.features.exec.home_system import HomeSystem
 from tests.system.network import ROOT, make_environment, wait_until
 from tests.system.pages import list_shown
@@ -225,6 +227,46 @@ def test_a_command_runs_in_its_buyers_system(partner, tmp_path, mode, obstacle):
     assert has_arrived("never read") == (WHOLE_COPY in printed) == bool(obstacle)
     if obstacle:
         assert f"{WHOLE_COPY}, as its node {obstacle} /dev/fuse" in printed
+
+
+@pytest.fixture
+def project_below_home():
+    with tempfile.TemporaryDirectory(dir="/home") as folder:
+        (project := Path(folder, "study")).mkdir()
+        (project / "input.txt").write_text("from the project\n")
+        yield project
+
+
+def test_images_start_as_under_docker(partner, tmp_path, project_below_home):
+    project = partner.project = project_below_home
+    partner.variables["ECONODE_CACHE"] = str(tmp_path / "cache")
+    line = find_shown("docker run").replace("econode1-...", partner.found())
+    priority = "-e ECONODE_SHARING_PRIORITY=normal"  # or a busy machine would pause the runs
+    shell(add_options(line, f"{priority} {make_fuse_option(tmp_path)}"))
+    tree = small_images.make_tree(tmp_path / "tree")
+    partner.wait_bid()
+
+    def read_report(*words):
+        print(partner.type(f"{shlex.join(words)} >{tmp_path}/report"))
+        return small_images.parse_report((tmp_path / "report").read_text())
+
+    seen, expected = {}, {}
+    for name, case in small_images.list_cases(project).items():
+        image = f"small:{name}"
+        changes = shlex.join(f"--change={x}" for x in case.dockerfile)
+        shell(f"tar -C {tree} -c . | docker import {changes} - {image}")
+        mount = "-v", f"{project}:{project}", "-w", str(project)
+        docker = read_report("docker", "run", "--rm", *mount, *case.options, image, *case.words)
+        assert (docker["project"], docker["neighbour"]) == ("from the project", "of home/bob")
+        options = "-y", "--image", image, *case.options
+        seen[name] = read_report("econode", "exec", *options, "--", *case.words)
+        expected[name] = small_images.predict(docker, case, seen[name])
+        shell(f"docker rmi {image}")
+    assert not {
+        (name, key): {"expected": expected[name].get(key), "seen": seen[name].get(key)}
+        for name in seen
+        for key, _ in expected[name].items() ^ seen[name].items()
+    }
 
 
 def test_the_walls_hold_inside_that_peer(partner, tmp_path):
