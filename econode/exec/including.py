@@ -35,6 +35,8 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
         for folder, there in ((home, b"~"), (find_user_cache(), b"~/.cache")):
             if is_within(path, folder):
                 sources[there + path.removeprefix(folder.rstrip(b"/"))] = path
+    if outer_git := shipment.git.outer_git:
+        sources[outer_git] = outer_git
     if len(sources) > INCLUDED_MOUNTS_MAX:
         detail = f"expected at most {INCLUDED_MOUNTS_MAX} places, got {len(sources)}"
         raise Problem("too-large", detail, where="--include", remedy="name a folder above them")

@@ -8,11 +8,13 @@ guesses at a withheld file. The same holds for hashes of withheld files, and of 
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 
 from econode.folders.chunking import cut_bytes
 from econode.folders.commit_facts import (
+    SUBMODULE,
     Commit,
     UnknownCommit,
     WorkTree,
@@ -24,6 +26,7 @@ from econode.folders.history import History
 from econode.folders.repository import find_repository
 from econode.folders.scanning import Scan
 from econode.folders.scope import holds_home
+from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.filtering import Omission
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
@@ -34,6 +37,8 @@ SEND_HISTORY = (
     " --with git brings git"
 )
 _WITHHELD = b"(withheld)"
+_ESCAPES = dict(zip(b'\a\b\t\n\v\f\r"\\', b'abtnvfr"\\', strict=True))
+_LINKED_NAMES = (b"HEAD", b"config", b"econode", b"objects", b"refs", b"shallow")
 _UNANSWERED = re.compile(rb"(?:.*/)?\.git/econode/unanswered/([a-z-]{1,40})", re.DOTALL)
 _CONFIG = (
     b"[core]\nrepositoryformatversion = 1\nbare = false\n[extensions]\nhistorystayedhome = 1\n"
@@ -59,6 +64,8 @@ class StandIns:
     """The folder of the program `git`, within the project; empty if there is no stand-in."""
     obstacle: str = ""
     """Why a run cannot name the commit that it could name at home."""
+    outer_git: bytes = b""
+    """The absolute path of `.git` if the repository begins above the project, and can be shown."""
 
     def add_file(self, path: bytes, content: bytes, mode: int = 0o644, at_ns: int = 0) -> None:
         recipe, chunks = cut_bytes(content)
@@ -68,6 +75,28 @@ class StandIns:
 
     def add_folder(self, path: bytes) -> None:
         self.entries |= {x: Entry(x, Kind.FOLDER) for x in (path, *list_parents(path))}
+
+    def list_outer_entries(self, root: bytes) -> dict[bytes, Entry]:
+        """The `outer_git` as an included folder, since tools look for a repository at its top.
+
+        It has only links into the project's stand-in, so it follows a workspace's updates.
+        """
+        if not self.outer_git:
+            return {}
+        folders = (self.outer_git, *list_parents(self.outer_git))
+        entries = [Entry(path, Kind.FOLDER) for path in folders]
+        entries += [
+            Entry(os.path.join(self.outer_git, name), Kind.LINK, os.path.join(root, b".git", name))
+            for name in _LINKED_NAMES
+        ]
+        return {entry.path: entry for entry in entries}
+
+    def write_outer(self, root: bytes, folder: Path) -> Path:
+        """Make the `outer_git` as a new `folder`, for a container on this machine."""
+        folder.mkdir()
+        for name in map(os.fsdecode, _LINKED_NAMES):
+            (folder / name).symlink_to(Path(os.fsdecode(root), ".git", name))
+        return folder
 
 
 def list_repositories(root: bytes, scan: Scan) -> dict[bytes, bytes]:
@@ -121,6 +150,19 @@ def make_stand_ins(
         doubtful = {below + path[len(folder) :] for path in overlaid if path.startswith(folder)}
         tracked = b"".join(_list_tracked(work_tree, sent, below, doubtful))
         stand_ins.add_file(own + b"tracked", tracked, at_ns=newest_ns)
+        for name, paths in work_tree.listings.items():
+            listed = (_render_listed(path, work_tree, sent) for path in paths if path in sent)
+            stand_ins.add_file(own + name.encode(), b"".join(listed))
+        folders = {*sent, *list_parents(below + b"x")}
+        stand_ins.add_file(own + b"attributes", _render_attributes(work_tree, folders))
+        if "index-exported" in work_tree.listings:
+            archived = (_render_call(b"listed", x) for x in _list_archived(work_tree, sent))
+            stand_ins.add_file(own + b"archived", b"".join(archived))
+        outer_git = top + b"/.git"
+        if below and not (
+            outer_git in scan.included or find_mount_obstacle(os.fsdecode(outer_git))
+        ):
+            stand_ins.outer_git = outer_git
         stand_ins.add_file(own + b"bin/git", SCRIPT, 0o755)
         stand_ins.add_folder(own + b"unanswered")
         stand_ins.programs = stand_ins.programs or own + b"bin"
@@ -151,65 +193,132 @@ def _add_repository(stand_ins: StandIns, git: bytes, commit: Commit, work_tree: 
 
 
 def _list_remotes(work_tree: WorkTree) -> dict[bytes, bytes]:
-    matches = {name: _PLAIN_URL.fullmatch(url) for name, url in work_tree.remotes.items()}
-    urls = {name: b"".join(match.groups(b"")) for name, match in matches.items() if match}
-    return {name: url for name, url in urls.items() if not holds_key(url)}
+    urls = {name: _drop_credentials(url) for name, url in work_tree.remotes.items()}
+    return {name: url for name, url in urls.items() if url}
+
+
+def _drop_credentials(url: bytes) -> bytes:
+    """An address without its user and password; empty if it may still hold a secret."""
+    plain = b"".join(match.groups(b"")) if (match := _PLAIN_URL.fullmatch(url)) else b""
+    return b"" if holds_key(plain) else plain
 
 
 def _list_answers(
     commit: Commit, work_tree: WorkTree, sent: Mapping[bytes, Entry]
 ) -> dict[str, bytes]:
-    changes = [
-        (letters, path if path.rstrip(b"/") in sent else _WITHHELD)
-        for path, letters in work_tree.changes.items()
-    ]
-    tracked = [change for change in changes if change[0] != b"??"]
+    untracked = (path for path, letters in work_tree.changes.items() if letters == b"??")
     return commit.fields | {
+        **commit.short_names,
         "reference": commit.reference,
         "size": b"%d" % commit.size,
         "count": b"%d" % commit.count,
         "is_shallow": b"true" if commit.is_shallow else b"false",
-        "any_tag": commit.any_tag,
-        "annotated_tag": commit.annotated_tag,
+        "all_tags": commit.all_tags,
+        "annotated_tags": commit.annotated_tags,
         "git_version": commit.git_version,
         "hasher": b"sha1sum" if len(commit.fields["H"]) == 40 else b"sha256sum",
         "origin": _list_remotes(work_tree).get(b"origin", b""),
         "has_origin": b"1" * (b"origin" in work_tree.remotes),
         "may_be_clean": b"1" * work_tree.may_be_clean,
         "has_all_submodules": b"1" * work_tree.has_all_submodules,
-        "lines": _render_status(tracked),
-        "untracked": _render_status(change for change in changes if change[0] == b"??"),
-        "staged": b"".join(_spell(x) + b"\n" for letters, x in tracked if letters[:1] != b" "),
-        "unstaged": b"".join(_spell(x) + b"\n" for letters, x in tracked if letters[1:] != b" "),
+        "fetch_url": _drop_credentials(work_tree.fetch_url),
+        "has_renames": b"1" * bool(work_tree.renamed_from),
+        "has_untracked_setting": b"1" * work_tree.has_untracked_setting,
+        "untracked": b"".join(b"?? %b\n" % _name_in_status(x, work_tree, sent) for x in untracked),
     }
 
 
-def _render_status(changes: Iterable[tuple[bytes, bytes]]) -> bytes:
-    return b"".join(b"%b %b\n" % (letters, _spell(path, b" " in path)) for letters, path in changes)
+def _name_in_status(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> bytes:
+    return _spell(path, work_tree, b" " in path) if path.rstrip(b"/") in sent else _WITHHELD
+
+
+def _render_listed(path: bytes, work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> bytes:
+    """A path, its quoted form if that differs, its mode, and its hash if that may go."""
+    spelled = _spell(path, work_tree)
+    words = [path, b"" if spelled == path else spelled]
+    if tracked := work_tree.tracked.get(path):
+        kind = {SUBMODULE: Kind.FOLDER, b"120000": Kind.LINK}.get(tracked.mode, Kind.FILE)
+        is_as_sent = tracked.is_watched and work_tree.changes.get(path, b"  ")[1:] == b" "
+        is_as_sent &= sent[path].kind is kind
+        is_as_sent &= kind is not Kind.FOLDER or work_tree.has_all_submodules
+        words += [tracked.mode, tracked.id if is_as_sent else b""]
+    return _render_call(b"listed", *words)
+
+
+def _list_archived(work_tree: WorkTree, sent: Mapping[bytes, Entry]) -> list[bytes]:
+    """The paths of the commit that go, with their folders, unless export-ignore names them."""
+    ignored = {folder for folder, value in work_tree.export_ignore.items() if value == b"set"}
+    paths = set[bytes]()
+    for path in work_tree.listings["index-exported"]:
+        letters = work_tree.changes.get(path, b"  ")
+        is_new = letters == b" A" or letters[:1] in b"ARC"
+        if (
+            path in sent
+            and not is_new
+            and ignored.isdisjoint(lineage := (path, *list_parents(path)))
+        ):
+            paths.update(lineage)
+    return sorted(paths - {b""})
+
+
+def _render_attributes(work_tree: WorkTree, sent: Collection[bytes]) -> bytes:
+    """Sets `attributes` to a line `FOLDER//VALUE` of export-ignore for each folder that goes."""
+    pairs = (x for x in work_tree.export_ignore.items() if x[0] in sent and b"\n" not in x[0])
+    return b"attributes=%b\n" % _quote(b"".join(b"%b//%b\n" % pair for pair in pairs))
 
 
 def _list_tracked(
     work_tree: WorkTree, sent: Mapping[bytes, Entry], below: bytes, doubtful: Collection[bytes]
 ) -> Iterator[bytes]:
-    """A line for each tracked file that goes, with its hash if that is the sent content's.
+    """A line for each tracked file that goes or has changed, in git's order. Its words are:
 
-    Its third word has `x` for an executable file, and `!` for one that must be hashed anyway.
+    1. the hash, if that is the sent content's, else `-`;
+    2. the path within the project, if the file goes;
+    3. `x` for an executable file, and `!` for one that must be hashed anyway;
+    4. the letters of its change at home;
+    5. and 6. its names in `git status` and in `git diff`, unless they are the plain path.
     """
-    for path, entry in work_tree.tracked.items():
-        if entry.mode.startswith(b"100") and path in sent and sent[path].kind is Kind.FILE:
-            is_as_sent = entry.is_watched and work_tree.changes.get(path, b"  ")[1:] == b" "
-            flags = b"x" * bool(sent[path].mode & 0o100) + b"!" * (path in doubtful)
-            words = entry.id if is_as_sent else b"-", path[len(below) :], flags
-            yield b"tracked %b\n" % b" ".join(map(_quote, words))
+    changes = {path: letters for path, letters in work_tree.changes.items() if letters != b"??"}
+    for path in sorted(work_tree.tracked.keys() | changes.keys()):
+        tracked, entry, letters = (
+            work_tree.tracked.get(path),
+            sent.get(path),
+            changes.get(path, b""),
+        )
+        id_, place, flags = b"-", b"", b""
+        if tracked and entry and tracked.is_watched:
+            place = path[len(below) :]
+            flags = b"x" * bool(entry.mode & 0o100) + b"!" * (path in doubtful)
+            is_file = tracked.mode.startswith(b"100") and entry.kind is Kind.FILE
+            if is_file and letters[1:] in (b"", b" "):
+                id_ = tracked.id
+        elif not letters:
+            continue
+        names = [
+            _name_in_status(path, work_tree, sent),
+            _spell(path, work_tree) if entry else _WITHHELD,
+        ]
+        if earlier := work_tree.renamed_from.get(path):
+            names[0] = b"%b -> %b" % (_name_in_status(earlier, work_tree, sent), names[0])
+        is_plain = place and names == [path, path]
+        yield _render_call(b"tracked", id_, place, flags, letters, *([] if is_plain else names))
+
+
+def _render_call(function: bytes, *words: bytes) -> bytes:
+    return b"%b %b\n" % (function, b" ".join(map(_quote, words)))
 
 
 def _quote(value: bytes) -> bytes:
     return shlex.quote(value.decode("latin-1")).encode("latin-1")
 
 
-def _spell(path: bytes, is_quoted: bool = False) -> bytes:
+def _escape(match: re.Match[bytes]) -> bytes:
+    byte = ord(match[0])
+    return b"\\%c" % _ESCAPES[byte] if byte in _ESCAPES else b"\\%03o" % byte
+
+
+def _spell(path: bytes, work_tree: WorkTree, is_quoted: bool = False) -> bytes:
     """A path as git prints it."""
-    escaped = re.sub(
-        rb"[^ -~]", lambda x: b"\\%03o" % ord(x[0]), re.sub(rb'["\\]', rb"\\\g<0>", path)
-    )
+    unusual = rb'[^ -~]|["\\]' if work_tree.quotes_unicode else rb'[\0-\x1f\x7f"\\]'
+    escaped = re.sub(unusual, _escape, path)
     return b'"%b"' % escaped if is_quoted or escaped != path else path

@@ -69,6 +69,7 @@ def pack(
         scan = scan_project(project, scope, make_meter)
         continuation = find_continuation(project, scan, seller)
     git = _stand_in_for_git(project, scope, scan, git_view, continuation.overlay)
+    scan.included = git.list_outer_entries(scope.root) | scan.included
     terms = make_terms(scope, scan, may_replace_data, git_view if git.programs else GitView.NONE)
     baseline = Baseline(terms, scan.entries, continuation.overlay, continuation.sets)
     return Shipment(project, scope, scan, continuation, baseline, git)

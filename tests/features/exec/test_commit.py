@@ -1,13 +1,18 @@
 """A run's git answers as at home, or fails. The real git at home is the oracle."""
 
 import os
+import re
 import shlex
 import shutil
 import subprocess
 import venv
+from contextlib import contextmanager
+from itertools import product
+from pathlib import Path
 
 import pytest
 
+from econode.exec.including import list_mounts
 from econode.folders.baseline import GitView
 from econode.machine.package_index import find_uv
 from tests.features.exec.trips import Trip, shell
@@ -26,30 +31,74 @@ STATES = {
     "staged": "echo 4 >new.py; git add new.py",
     "untracked": "mkdir more; touch more/x out",
     "detached": "git checkout -q HEAD~",
+    "nightly": f"{GIT} tag -am x v1.2.0 HEAD~; git tag nightly; git tag trunk HEAD~",
+    "odd names": f"""mkdir src/é docs; touch src/é/'a"b' "src/$(printf 'a\\tb')" docs/x src/-n
+        ln -s a.py src/link; printf 'docs export-ignore\\n*.txt export-ignore' >.gitattributes
+        git add -A; {GIT} commit -qm x; echo 1 >src/é/'a"b'""",
+    "settings": """git config core.quotePath false; echo 1 >src/é; git add -A
+        git config url.https://example.invalid/.insteadOf lab:; git remote add origin lab:study""",
+    "both sides": "echo 4 >>src/a.py; echo 1 >src/0.py; git add -A; echo 5 >>src/0.py",
 }
-QUESTIONS = """rev-parse HEAD; rev-parse --short HEAD; rev-parse --short=12 --verify HEAD
-rev-parse --abbrev-ref HEAD; rev-parse --symbolic-full-name HEAD; -C src rev-parse --show-prefix
-rev-parse --is-inside-work-tree --git-dir --is-shallow-repository; --git-dir .git rev-parse @
+QUESTIONS = (
+    """rev-parse HEAD; rev-parse --short HEAD; rev-parse --short=12 --verify HEAD
+rev-parse --abbrev-ref HEAD; rev-parse --symbolic-full-name HEAD; rev-parse --show-prefix
+rev-parse --is-inside-work-tree --git-dir --is-shallow-repository
 branch --show-current; symbolic-ref -q --short HEAD; rev-list --count HEAD
 describe; describe --tags; describe --always --dirty; describe --tags --abbrev=0
 describe --dirty=+ --tags --long --abbrev=40 --match '*[0-9]*'; describe --tags --exact-match HEAD
 -c log.showsignature=false log -1 --format=%H:%ct; log -n 1 HEAD '--pretty=format:%h %cI%n%as.'
-show -s --format=%ci HEAD; status --porcelain; status -s -uno; diff --quiet; diff --name-only
-diff --cached --quiet; diff-index --quiet HEAD --; check-ignore -- src
+show -s --format=%ci HEAD; status --porcelain; diff --quiet; diff --name-only
+diff --cached --quiet; diff-index --quiet HEAD --; check-ignore -- .
 rev-parse HEAD --abbrev-ref HEAD; config --local remote.origin.url
-config --get remote.origin.url""".replace("\n", "; ").split("; ")
-UNKNOWN = "log", "log -1 --format=%an", "ls-files", "tag", "rev-parse HEAD~", "show HEAD:src/a.py"
-TOOLS = "sh", "cat", "wc", "sort", "find", "sha1sum"
+config --get remote.origin.url; remote get-url origin; symbolic-ref HEAD; symbolic-ref --short HEAD
+rev-parse --abbrev-ref --symbolic-full-name HEAD; rev-parse --symbolic-full-name --abbrev-ref HEAD
+rev-parse --abbrev-ref --short HEAD; rev-parse --verify HEAD --show-prefix; rev-parse --short=1 @
+rev-parse --show-toplevel --show-cdup --git-common-dir --absolute-git-dir --is-bare-repository
+rev-parse -q --verify 'HEAD^{commit}'; rev-parse HEAD^0 --is-inside-git-dir; rev-list HEAD --count
+describe --tags --long --match '*[0-9]*'; describe --match 'v*' --always; describe --always --broken
+describe --tags --match=none --match 'v1*'; describe --tags --exclude nightly --abbrev=2
+describe --tags --match none; log -1 --format=format:%H --format=%at%ai%aI%cs --; diff-files --quiet
+diff HEAD --name-only; diff --staged --name-only; diff-index --cached --name-only HEAD
+status --porcelain -uno -unormal; submodule update --init; cat-file --batch-check </dev/null
+ls-files; ls-files -z; ls-files --full-name -c; ls-files '*.py' ./src/; ls-files -- . none
+ls-files --recurse-submodules; ls-files -s .gitignore; ls-files --error-unmatch '*.py'
+""".strip()
+    .replace("\n", "; ")
+    .split("; ")
+)
+TOP_QUESTIONS = (
+    *("-C src rev-parse --show-prefix", "--git-dir .git rev-parse @ --git-dir", "status -s -uno"),
+    "ls-files -z --recurse-submodules -- . ':(exclude,attr:export-ignore)'",
+    "version >/dev/null; printf 'src/\\0' | git check-attr -z --stdin export-ignore",
+)
+DOUBTFUL = """rev-parse --verify; rev-parse --short HEAD HEAD; rev-parse HEAD --short
+describe --always --dirty HEAD; describe --always --long --abbrev=0; describe --always --match
+describe --tags --match '[^n]*'; describe --tags --first-parent; log -1 --format=%H -- HEAD
+diff --name-only -- HEAD; diff --raw; diff-index --quiet; diff-files --cached --quiet; diff
+diff --exit-code --name-only; status --porcelain -s; -c diff.relative=true diff --name-only
+-c core.quotepath=false ls-files; -c core.abbrev=9 rev-parse --short HEAD; ls-files ..; ls-files -s
+ls-files -o; ls-files :/; ls-files a.py/; ls-files --error-unmatch none; ls-files -- -n
+--git-dir ../.git status --porcelain; --git-dir ../.git rev-parse --show-toplevel
+-C ../.git rev-parse --is-inside-git-dir; check-ignore ''; check-ignore out"""
+"""Questions that may fail in a run. If one does not, its answer must be home's."""
+UNKNOWN = "log", "log -1 --format=%an", "ls-files -o", "tag", "rev-parse HEAD~", "show @:src/a.py"
+FAILURES = ("", 128), ("", 127)
+TOOLS = "sh", "cat", "wc", "tr", "find", "sha1sum"
 
 
-def ask(folder, question, path):
+def run_git(folder, question, path):
     done = subprocess.run(
         ["/bin/sh", "-c", f"git {question}"], cwd=folder, env={"PATH": path}, capture_output=True
     )
-    return done.stdout.decode(), bool(done.returncode)
+    return done.stdout.decode(), done.returncode
 
 
-def ask_there(trip, question, within="", has_git=True):
+def ask(folder, question, path):
+    output, code = run_git(folder, question, path)
+    return output, bool(code)
+
+
+def make_path(trip, folder, has_git):
     system = os.environ["PATH"]
     if not has_git:
         system = trip.home.with_name("programs")
@@ -57,8 +106,28 @@ def ask_there(trip, question, within="", has_git=True):
             system.mkdir()
             for name in TOOLS:
                 (system / name).symlink_to(shutil.which(name))
-    programs = trip.there / trip.job.shipment.git.programs.decode()
-    return ask(trip.there / within, question, f"{programs}:{system}")
+    return f"{folder / trip.job.shipment.git.programs.decode()}:{system}"
+
+
+def ask_there(trip, question, within="", has_git=True):
+    return ask(trip.there / within, question, make_path(trip, trip.there, has_git))
+
+
+@contextmanager
+def move_in(trip):
+    """Put what a container shows at the repository's own path. Yields a PATH without git."""
+    shipment = trip.job.shipment
+    root = Path(shipment.project.folder)
+    aside = trip.home.rename(trip.home.with_name("aside"))
+    shutil.copytree(trip.there, root, symlinks=True)
+    for _, target in list_mounts(shipment):
+        os.mkdir(target)
+        for path, entry in shipment.scan.included.items():
+            if os.path.dirname(path) == target:
+                os.symlink(entry.content, path)
+    yield make_path(trip, root, has_git=False)
+    shutil.rmtree(trip.home)
+    aside.rename(trip.home)
 
 
 def make_trip(tmp_path, script="", **options):
@@ -75,18 +144,85 @@ def read_all(folder):
     return b"".join(bytes(x) + x.read_bytes() for x in folder.rglob("*") if x.is_file())
 
 
+def ask_all(trip, questions, path):
+    return {(within, x): run_git(trip.home / within, x, path) for within, x in questions}
+
+
 @pytest.mark.parametrize("state", STATES)
-def test_known_questions_are_answered_as_at_home(tmp_path, state):
-    trip = make_trip(tmp_path, STATES[state])
-    at_home = {x: ask(trip.home, x, os.environ["PATH"]) for x in QUESTIONS}
-    assert {x: ask_there(trip, x, has_git=False) for x in QUESTIONS} == at_home
-    assert not list(trip.there.glob(".git/econode/unanswered/*"))
+def test_each_answer_is_that_of_home_in_the_top_and_a_subfolder(tmp_path, state):
+    trip = Trip(tmp_path, START + STATES[state])
+    trip.send()
+    known = [*product(("", "src"), QUESTIONS), *product([""], TOP_QUESTIONS)]
+    doubtful = list(product(("", "src"), re.split("; |\n", DOUBTFUL)))
+    at_home = ask_all(trip, known + doubtful, os.environ["PATH"])
+    with move_in(trip) as path:
+        assert ask_all(trip, known, path) == {x: at_home[x] for x in known}
+        assert not list(trip.home.glob(".git/econode/unanswered/*"))
+        answered = {x: y for x, y in ask_all(trip, doubtful, path).items() if y not in FAILURES}
+    assert answered == {x: at_home[x] for x in answered}
+
+
+@pytest.mark.parametrize("state", ["clean", "nightly", "odd names", "both sides"])
+def test_a_project_in_a_subfolder_has_the_answers_of_home_there_and_at_the_top(tmp_path, state):
+    trip = Trip(tmp_path, START + STATES[state])
+    trip.send(within="src")
+    whole = [x for x in QUESTIONS if not x.startswith("ls-files")]
+    questions = [*product(["src"], QUESTIONS), *product([""], whole)]
+    at_home = ask_all(trip, questions, os.environ["PATH"])
+    listed = shell(trip.home, "git ls-files src")
+    with move_in(trip) as path:
+        assert ask_all(trip, questions, path) == at_home
+        assert run_git(trip.home, "--git-dir .git ls-files", path) == (listed, 0)
+        asked = "version >/dev/null; printf src/ | git check-attr -z --stdin export-ignore"
+        assert run_git(trip.home, asked, path) == ("src/\0export-ignore\0unspecified\0", 0)
+        assert (trip.home / ".git/HEAD").read_text() == "ref: refs/heads/trunk\n"
+    assert b"b c.txt" not in read_all(trip.there)
+
+
+def test_a_release_is_found_behind_many_tags_and_a_new_tag_counts(tmp_path):
+    later = (
+        f"for n in a b c d e f g h i j k l; do {GIT} commit --allow-empty -qm x; git tag $n; done"
+    )
+    trip = make_trip(tmp_path, f"git tag v1.0; {later}")
+    question = "describe --tags --match 'v*'"
+    assert ask_there(trip, question) == ask(trip.home, question, os.environ["PATH"])
+    assert ask_there(trip, "describe --tags --match a") == ("", True)
+    shell(trip.home, "git tag v2.0")
+    trip.send()
+    assert ask_there(trip, question) == ("v2.0\n", False)
+
+
+def test_a_rename_and_the_runs_changes_show_as_at_home(tmp_path):
+    script = (
+        "git mv 'b c.txt' z.txt; echo 4 >>src/a.py; git add -A; touch -d 2020-01-01 .git* *.txt"
+    )
+    trip = make_trip(tmp_path, script)
+    for folder in (trip.home, trip.there):
+        shell(folder, "echo more >>.gitignore; rm src/a.py")
+    for question in ("status --porcelain", "diff --name-only", "diff --cached --name-only"):
+        at_home, _ = ask(trip.home, question, os.environ["PATH"])
+        assert ask_there(trip, question) == (at_home.replace('"b c.txt"', "(withheld)"), False)
+
+
+def test_setuptools_scm_learns_what_an_archive_would_lack(tmp_path):
+    trip = make_trip(tmp_path, STATES["odd names"])
+    edited = shell(trip.home, """git rev-parse ':src/é/a"b'""").strip()
+    for question in (
+        "ls-files -z -s -- . ':(exclude,attr:export-ignore)'",
+        "version >/dev/null; printf 'docs/\\0src/é/' | git check-attr -z --stdin export-ignore",
+    ):
+        at_home, _ = ask(trip.home, question, os.environ["PATH"])
+        output, has_failed = ask_there(trip, question)
+        assert not has_failed
+        assert output.replace("0" * 40, edited) == at_home
+    question = 'archive --prefix "$PWD/" HEAD | tar -tPf - | sed "s|^$PWD||" | sort'
+    assert ask_there(trip, question) == ask(trip.home, question, os.environ["PATH"])
 
 
 @pytest.mark.parametrize("has_git", [False, True])
 def test_other_questions_fail_and_are_named(tmp_path, has_git):
     trip = make_trip(tmp_path, "git tag nightly")
-    for question in (*UNKNOWN, "describe --tags --match 'v*'", "config user.name"):
+    for question in (*UNKNOWN, "describe --first-parent", "config user.name"):
         assert ask_there(trip, question, has_git=has_git) == ("", True), question
     assert ask_there(trip, "rev-list HEAD | wc -l", has_git=has_git) == ("2\n", False)
     assert ask_there(trip, "version", has_git=has_git)[0].startswith("git version")
@@ -138,6 +274,7 @@ def test_no_history_credential_or_hash_of_a_withheld_file_goes(tmp_path):
     for private in (*hashes, "hunter2", "ann@", "words", "diary", ".env"):
         assert private.encode() not in sent
     assert ask_there(trip, "remote get-url origin")[0] == "https://example.invalid/study.git\n"
+    assert ask_there(trip, "ls-files")[0] == ".gitignore\nb c.txt\nnotes.txt\nsrc/a.py\n"
     assert "?? (withheld)" in ask_there(trip, "status --porcelain")[0]
 
 
@@ -146,7 +283,12 @@ def test_a_subfolder_and_a_submodule_name_their_own_commits(tmp_path):
     echo 7 >>src/lib/src/a.py"""
     trip = make_trip(tmp_path, script, within="src")
     for within in ("", "lib", "lib/src"):
-        for question in ("rev-parse HEAD", "describe --always --dirty", "status --porcelain"):
+        for question in (
+            "rev-parse HEAD",
+            "describe --always --dirty",
+            "status --porcelain",
+            "ls-files --recurse-submodules",
+        ):
             at_home = ask(trip.home / "src" / within, question, os.environ["PATH"])
             assert ask_there(trip, question, within) == at_home
 
