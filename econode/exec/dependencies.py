@@ -16,8 +16,10 @@ from econode.exec.link import explain
 from econode.folders.project import Project
 from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment
+from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
+from econode.problem import Problem
 from econode.project import languages
 from econode.project.ignoring import Verdict, load_ignore_rules
 from econode.project.target import Target
@@ -51,11 +53,26 @@ def add_caches(environment: Environment, scope: Scope) -> None:
         if not (language and language.cache and scope.allows_dependencies(extra.path)):
             continue
         top = _FOLDER + b"/" + language.name.encode()
-        _add_files(environment, top, languages.list_cached(extra.path))
-        mounts = ((top + b"/" + x.encode(), target.encode()) for x, target in language.cache.mounts)
-        environment.mounts += tuple(x for x in mounts if x[0] in environment.entries)
+        files = languages.list_cached(extra.path)
+        _add_files(environment, top, files)
+        places = language.cache.mounts or _list_own_places(files, scope)
+        mounts = ((top + b"/" + os.fsencode(x), os.fsencode(target)) for x, target in places)
+        new = [x for x in mounts if x[0] in environment.entries and x not in environment.mounts]
+        environment.mounts += tuple(new)
         environment.variables |= language.cache.variables
     _add_wheels(environment, scope)
+
+
+def _list_own_places(files: Mapping[str, str], scope: Scope) -> Iterator[tuple[str, str]]:
+    """The mounts that show cached files at this machine's paths. Raises Problem."""
+    for folder in sorted(set(map(os.path.dirname, files.values()))):
+        if is_within(os.fsencode(folder), *scope.list_outside_includes()):
+            continue
+        if obstacle := find_mount_obstacle(folder):
+            detail = f"Yarn's cache cannot be shown at a partner: {obstacle.partition(';')[0]}"
+            remedy = "run `yarn config set enableGlobalCache false`, and `yarn install`"
+            raise Problem("invalid-request", detail, remedy=remedy)
+        yield folder[1:], folder
 
 
 def list_runner_folders(scope: Scope) -> list[bytes]:

@@ -4,7 +4,7 @@ import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from econode.exec import including, routes
+from econode.exec import including, renv_library, routes
 from econode.exec.checking import SellerChecker
 from econode.exec.display import shorten
 from econode.exec.environment import Environment
@@ -46,8 +46,13 @@ class OrderMaker:
         environment = self._packer.environments[seller.peer]
         zone, zone_rule = _choose_zone(environment, typed)
         defaults = including.list_cache_variables(shipment) | environment.variables
-        pairs = {**defaults, **variables, **typed, "TZ": zone}
         words = tuple(map(os.fsencode, argv))
+        libraries = renv_library.list_libraries(shipment)
+        defaults |= renv_library.list_variables(libraries)
+        entry_point = tuple(map(os.fsencode, environment.entry_point))
+        if libraries and seller.peer not in self._checker.system.uses:
+            entry_point += self._guard_renv(seller, words, libraries)
+        pairs = {**defaults, **variables, **typed, "TZ": zone}
         working_folder = shipment.baseline.terms.working_folder
         if working_folder and not self._checker.get_abilities(seller.peer).starts_in_subfolder:
             words = (*_START_IN_SUBFOLDER, working_folder, *words)
@@ -64,7 +69,7 @@ class OrderMaker:
             mounts=including.list_mounts(shipment) + environment.mounts,
             programs=os.fsencode(shipment.find_git_programs()),
             image=environment.image,
-            entry_point=tuple(map(os.fsencode, environment.entry_point)),
+            entry_point=entry_point,
             system=environment.system,
             account=environment.account,
             zone_rule=zone_rule,
@@ -77,6 +82,15 @@ class OrderMaker:
             is_checked=self._options.is_checked,
             **fields,
         )
+
+    def _guard_renv(
+        self, seller: Seller, words: Sequence[bytes], libraries: Sequence[renv_library.Library]
+    ) -> tuple[bytes, ...]:
+        has_entry_points = self._checker.get_abilities(seller.peer).runs_images
+        if has_entry_points and renv_library.starts_r(words):
+            return renv_library.make_guard(libraries)
+        self._display.print_status_once(renv_library.describe_risk(libraries))
+        return ()
 
     def arrange_absence(self, may_be_off: bool = True) -> None:
         """Cover a detached job, say for how long, and print its id."""

@@ -40,7 +40,13 @@ from econode.project.filtering import (
 )
 from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
 from econode.project.image_files import is_image_file, is_image_layout
-from econode.project.languages import FOLDER_NAMES, Language, find_by_folder
+from econode.project.languages import (
+    FOLDER_NAMES,
+    Language,
+    find_by_folder,
+    find_workspace_packages,
+    find_yarn_lock,
+)
 
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
 _UNASKED = (Omission.SECRET, Omission.TOO_LONG)
@@ -322,8 +328,9 @@ class Scanner:
         self, folder: ListedFolder, path: bytes, status: os.stat_result
     ) -> None:
         location = self._prefix + path
-        extra = Extra(ExtraKind.DEPENDENCIES, location)
-        if self._scope.allows_dependencies(location) or self._has_consent(path, extra):
+        extra = Extra(ExtraKind.DEPENDENCIES, find_workspace_packages(location, self._scope.root))
+        covering = (location, extra.path, find_yarn_lock(location))
+        if any(map(self._scope.allows_dependencies, covering)) or self._has_consent(path, extra):
             self._scan.dependencies.append(path)
             self._add(folder._replace(extra=extra), path, location, status, is_forced=True)
         else:
@@ -378,6 +385,9 @@ class Scanner:
         opened = folder._replace(shows_hidden=True, restriction=None)
         if folder.shows_hidden or path in self._delivered or is_within(location, *self._includes):
             return opened
+        # An earlier no to these hidden files must hold, so only a typed lock file opens them.
+        if find_yarn_lock(location) in self._includes:
+            return opened
         is_known = self._is_known(path)
         if is_known and not os.path.isdir(location):
             return opened
@@ -431,11 +441,10 @@ class Scanner:
             return None
         if not os.path.exists(target):
             return Omission.LINK
-        if omission := _judge_target(folder, location, target):
+        is_cached = folder.language is not None and folder.language.is_cached(target)
+        if omission := _judge_target(folder, location, target, is_cached):
             return omission
         extra = Extra(ExtraKind.LINK, target)
-        cache = folder.language.linked_from if folder.language else b""
-        is_cached = bool(cache) and cache in target
         if not is_cached:  # a linked package is the user's own work
             folder = folder._replace(language=None)
         if location not in self._includes and not is_cached:
@@ -497,8 +506,13 @@ def _judge_path(path: bytes, name: bytes) -> Omission | None:
     return judge_name(name)
 
 
-def _judge_target(folder: ListedFolder, location: bytes, target: bytes) -> Omission | None:
-    """Why no consent can send the target of the link at `location`."""
+def _judge_target(
+    folder: ListedFolder, location: bytes, target: bytes, is_cached: bool
+) -> Omission | None:
+    """Why no consent can send the target of the link at `location`.
+
+    The name of a package that `is_cached` is no sign of a secret: R has one called `credentials`.
+    """
     if holds_home(target) or any(is_within(tree, target) for tree in folder.trees):
         return Omission.ENDLESS_LINK
     is_folder = os.path.isdir(target)
@@ -509,6 +523,9 @@ def _judge_target(folder: ListedFolder, location: bytes, target: bytes) -> Omiss
     if Verdict.IGNORED in verdicts:
         return Omission.IGNORED
     own_names = os.path.relpath(target, os.path.commonpath([location, target])).split(b"/")
+    if is_cached and os.path.isfile(target + b"/DESCRIPTION"):
+        package = os.path.basename(target)
+        own_names = [name for name in own_names if name != package or name.startswith(b".")]
     for omission in map(judge_name, own_names):
         if omission in _NEVER_LINKED:
             return omission

@@ -3,12 +3,15 @@
 import os
 import random
 import shutil
+import subprocess
 
 import pytest
 
 from econode.environments.program_packages import find_toolchain, read_home_version
 from econode.environments.python_signs import has_sign_of_python
-from econode.exec.dependencies import find_unrunnable
+from econode.exec import renv_library
+from econode.exec.dependencies import add_caches, find_unrunnable, list_locks
+from econode.exec.environment import Environment
 from econode.project.languages import list_cached
 from econode.project.target import Target
 from tests.features.exec.installed_projects import write_files
@@ -54,6 +57,65 @@ def test_renv_sends_its_cached_packages_but_no_other_target_of_a_link(tmp_path):
     assert sent == ["renv/library/R-4/a/DESCRIPTION"]
 
 
+@pytest.mark.parametrize("cache", ["renv/cache", "elsewhere"])
+def test_an_r_package_goes_despite_its_name(tmp_path, cache):
+    package = f"{cache}/v5/R-4.4/x86_64-pc-linux-gnu/credentials/2.0/{'a' * 32}/credentials"
+    script = f"""mkdir -p renv/library ../{package} ../renv/cache/secrets
+    echo 1 | tee ../{package}/DESCRIPTION ../renv/cache/secrets/diary
+    ln -s "$PWD/../{package}" "$PWD/../renv/cache/secrets" renv/library"""
+    trip = Trip(tmp_path, script)
+    assert trip.list_sent(include="renv/library") == ["renv/library/credentials/DESCRIPTION"]
+
+
+@pytest.mark.parametrize("fits", [False, True])
+def test_r_starts_only_if_the_library_was_made_for_it(tmp_path, fits):
+    if not shutil.which("Rscript"):
+        pytest.skip("this system lacks the program Rscript")
+    question = 'cat(paste0("R-", getRversion()[1, 1:2]), R.version$platform, sep = "/")'
+    own = subprocess.check_output(["Rscript", "-e", question], text=True)
+    build = own if fits else "R-3.1/x86_64-pc-linux-gnu"
+    trip = Trip(tmp_path, f"mkdir -p renv/library/linux-mint-21/{build}/renv/R")
+    trip.send(include="renv/library")
+    libraries = renv_library.list_libraries(trip.job.shipment)
+    assert renv_library.list_variables(libraries) == {"RENV_PATHS_PREFIX": "linux-mint-21"}
+    command = b"Rscript", b"-e", b'cat(Sys.getenv("RENV_PATHS_PREFIX"))'
+    assert renv_library.starts_r(command)
+    guarded = [*renv_library.make_guard(libraries), *command]
+    done = subprocess.run(guarded, capture_output=True, text=True)
+    assert (done.returncode, done.stdout) == ((0, "linux-mint-21") if fits else (125, ""))
+    assert fits or f"is for {build}, but the R there is {own}. --system" in done.stderr
+
+
+def test_one_option_sends_all_node_modules_of_a_pnpm_workspace(tmp_path):
+    script = """mkdir -p node_modules/.pnpm/a app/node_modules own/node_modules
+    touch pnpm-workspace.yaml node_modules/.modules.yaml own/node_modules/.modules.yaml
+    echo 1 >node_modules/.pnpm/a/a.js; ln -s ../../node_modules/.pnpm/a app/node_modules/a"""
+    trip = Trip(tmp_path, script)
+    trip.send()
+    assert trip.screen.read().endswith("--include node_modules --include own/node_modules")
+    trip.send(include="node_modules")
+    assert (trip.there / "app/node_modules/a/a.js").exists()
+    assert not (trip.there / "own/node_modules").exists()
+    trip.send(include="app/node_modules")
+    assert (trip.there / "app/node_modules/a").is_symlink()
+
+
+def test_yarns_archives_go_to_their_own_paths_with_the_map(tmp_path):
+    name = "a-npm-1.0.0-0123456789-10c0.zip"
+    paths = f"../berry/cache/{name}", "../berry/cache/diary.zip"
+    places = "".join(f'"packageLocation": "{path}/node_modules/a/",\n' for path in paths)
+    trip = Trip(tmp_path)
+    files = dict.fromkeys((*paths, "../berry/cache/b-npm-1.0.0-0123456789-10c0.zip"), "x")
+    unplugged = ".yarn/unplugged/c/node_modules/c/c.js"
+    write_files(trip.home, files | {"yarn.lock": "x", ".pnp.cjs": places, unplugged: "x"})
+    assert trip.list_sent() == ["yarn.lock"]
+    assert trip.list_sent(include="yarn.lock") == [".pnp.cjs", unplugged, "yarn.lock"]
+    add_caches(environment := Environment(b"", b""), trip.job.shipment.scope)
+    cache = trip.home.with_name("berry") / "cache"
+    assert list(environment.locations.values()) == [bytes(cache / name)]
+    assert [target for _, target in environment.mounts] == [bytes(cache)]
+
+
 @pytest.mark.parametrize("is_compiled", [False, True])
 def test_compiled_parts_go_only_to_a_seller_that_runs_them(tmp_path, is_compiled):
     trip = Trip(tmp_path, NODE)
@@ -96,6 +158,17 @@ def test_only_what_a_lock_names_leaves_a_cache(tmp_path, caches, lock, text, exp
         start = chance.randrange(len(text))
         inserted = chance.choice(["../", "/", "\0", "\udcff", '"', "\n", "*", "[[", "= 1\n", ""])
         assert list_names(text[:start] + inserted + text[start + chance.randrange(4) :]) <= expected
+
+
+@pytest.mark.parametrize("use", ["use ./a", 'use (\n\t../outside // (old)\n\t"./a"\n)'])
+def test_a_go_workspace_offers_the_modules_of_its_members(tmp_path, caches, use):
+    other = "example.org/own v1.0.0 h1:x=\n"
+    files = {"go.work": f"go 1.22\n{use}\n// use ./b\n", "a/go.sum": GO_SUM, "b/go.sum": other}
+    write_files(work := tmp_path / "work", files | {"../outside/go.sum": other})
+    (lock,) = list_locks(bytes(work), bytes(work))
+    assert list_cached(lock.path) == list_cached(bytes(work / "a/go.sum"))
+    write_files(work, {"go.work.sum": other})
+    assert "proxy/example.org/own/@v/v1.0.0.zip" in list_cached(lock.path)
 
 
 @pytest.mark.parametrize(
