@@ -1,5 +1,6 @@
 """Projects that print 42 through one dependency, which the language's own tool has installed."""
 
+import asyncio
 import hashlib
 import io
 import json
@@ -15,6 +16,8 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+
+from econode.environments.conda_solving import find_channel
 
 
 class Installed(NamedTuple):
@@ -115,3 +118,79 @@ def install_with_go(top):
     variables |= {"GOFLAGS": "-modcacherw", "XDG_CONFIG_HOME": f"{top}/config"}
     variables = _install(top / "study", ("go", "mod", "tidy"), variables)
     return Installed(top / "study", "go.sum", ("go", "run", "."), variables)
+
+
+def install_with_go_work(top):
+    project = install_with_go(top)
+    (work := top / "work").mkdir()
+    project.folder.rename(work / "study")
+    write_files(work, {"go.work": "go 1.19\nuse (\n\t./study // the program\n)\n"})
+    return Installed(work, "go.work", ("go", "run", "./study"), project.variables)
+
+
+def _install_workspace(top, manager, command, files, variables):
+    """Downloads the package `manager`, and has it install a workspace with one member."""
+    _install(top, ("npm", "install", "--no-audit", "--prefix", top / "manager", manager), {})
+    package = {"package/package.json": '{"name": "answer", "version": "1.0.0"}'}
+    member = {"name": "app", "dependencies": {"answer": "file:../answer.tgz"}}
+    files = files | {
+        "package.json": json.dumps({"name": "study", "private": True, "workspaces": ["app"]}),
+        "answer.tgz": _make_tar(package | {"package/index.js": "module.exports = 42"}),
+        "app/package.json": json.dumps(member),
+        "app/main.js": "console.log(require('answer'))",
+    }
+    write_files(top / "study", files)
+    program = top / "manager/node_modules/.bin" / command[0]
+    return _install(top / "study", (program, *command[1:]), variables)
+
+
+def install_with_pnpm(top):
+    command = "pnpm", "install", "--no-frozen-lockfile", f"--store-dir={top}/store"
+    files = {"pnpm-workspace.yaml": "packages: [app]\n"}
+    variables = _install_workspace(top, "pnpm@9", command, files, {})
+    return Installed(top / "study", "node_modules", ("node", "app/main.js"), variables)
+
+
+def install_with_yarn(top):
+    variables = {"YARN_GLOBAL_FOLDER": f"{top}/berry", "YARN_ENABLE_TELEMETRY": "0"}
+    command = "yarn", "install", "--no-immutable"
+    variables = _install_workspace(top, "@yarnpkg/cli-dist@4", command, {}, variables)
+    command = "node", "-r", "./.pnp.cjs", "app/main.js"
+    return Installed(top / "study", "yarn.lock", command, variables)
+
+
+async def _download_renv(prefix):
+    import rattler
+
+    records = await rattler.solve(
+        [find_channel("conda-forge")],
+        ["r-renv=1.0.7", "r-base=4.2"],
+        virtual_packages=rattler.VirtualPackage.detect(),
+    )
+    renv = [record for record in records if record.name.normalized == "r-renv"]
+    await rattler.install(renv, prefix, show_progress=False)
+
+
+def install_with_renv(top):
+    """Downloads renv, which is pure R. The project's package has the name of a secret."""
+    if not shutil.which("Rscript"):
+        pytest.skip("this system lacks the program Rscript")
+    asyncio.run(_download_renv(top / "conda"))
+    description = "Package: credentials\nVersion: 1.0\nTitle: Answer\nRepository: CRAN\n"
+    package = {"DESCRIPTION": description, "NAMESPACE": "export(answer)\n"}
+    package["R/answer.R"] = "answer <- function() 42\n"
+    archive = _make_tar({f"credentials/{name}": text for name, text in package.items()})
+    files = {
+        "cran/src/contrib/credentials_1.0.tar.gz": archive,
+        "cran/src/contrib/PACKAGES": "Package: credentials\nVersion: 1.0\n",
+        "study/main.R": "stopifnot(!is.null(renv::project()))\ncat(credentials::answer())\n",
+    }
+    write_files(top, files)
+    script = f"""options(repos = c(CRAN = "file://{top}/cran"))
+    library(renv, lib.loc = "{top}/conda/lib/R/library")
+    init(bare = TRUE, restart = FALSE); install("credentials"); snapshot(prompt = FALSE)"""
+    # R puts the distribution into the library's path by default only from release 4.4.
+    variables = {"R_USER_CACHE_DIR": f"{top}/cache", "RENV_PATHS_PREFIX_AUTO": "TRUE"}
+    variables = _install(top / "study", ("Rscript", "-e", script), variables)
+    _install(top / "study", ("sh", "-c", "git init -q && git add -A"), {})
+    return Installed(top / "study", "renv/library", ("Rscript", "main.R"), variables)

@@ -25,6 +25,7 @@ from tests.features.exec.installed_projects import (
     install_with_cargo,
     install_with_go,
     install_with_npm,
+    install_with_renv,
 )
 from tests.features.exec.trips import read_tree
 
@@ -90,6 +91,18 @@ def test_a_project_runs_with_its_packages_and_the_toolchain_of_home(lab, tmp_pat
         assert (done.returncode, done.stdout.split()[-1:]) == (0, ["42"]), done.stderr
         assert f"lacks {project.command[0]}; conda-forge has" in done.stderr
     assert read_tree(project.folder / "node_modules") == before
+
+
+def test_a_renv_project_runs_in_the_system_of_home_and_is_stopped_in_another_r(lab, tmp_path):
+    project = install_with_renv(tmp_path)
+    assert (next(project.folder.glob("renv/library/*/R-*/*")) / "credentials").is_symlink()
+    words = "--include", project.unit, "--", *project.command
+    done = _exec(lab, project.folder, "--with", "r-base", *words, **project.variables)
+    assert (done.returncode, done.stdout) == (125, ""), done.stderr
+    assert "-conda-linux-gnu. --system" in done.stderr
+    variables = project.variables | {"PATH": "/usr/bin:/bin"}
+    done = _exec(lab, project.folder, "--system", *words, **variables)
+    assert (done.returncode, done.stdout.split()[-1:]) == (0, ["42"]), done.stderr
 
 
 @pytest.mark.parametrize(
