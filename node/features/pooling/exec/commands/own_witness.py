@@ -135,7 +135,10 @@ class OwnWitness:
         for path, target in including.list_mounts(shipment):
             there = os.fsdecode(target)
             there = HOME + there[1:] if there.startswith("~/") else there
-            mounts.append(Mount(Path(os.fsdecode(b"/" + path)), there))
+            source = Path(os.fsdecode(b"/" + path))
+            if target == shipment.git.outer_git:  # the other run has only the stand-in, too
+                source = shipment.git.write_outer(shipment.scope.root, folder / "git")
+            mounts.append(Mount(source, there))
         variables = {"PATH": SYSTEM_PATH, "HF_HUB_OFFLINE": "1"}
         if self._system is not None:  # the other run has these installations, too
             parts = self._system.installations
