@@ -16,6 +16,7 @@ from functools import cache
 from pathlib import Path
 
 from econode.formats.commands.container_paths import HOME, find_mount_obstacle, is_within
+from econode.formats.commands.manifest import Kind
 from node.containers import launcher
 from node.containers.spec import Mount, Spec
 from node.containers.trees import Tree, has_mount_point
@@ -53,6 +54,9 @@ def move_home(spec: Spec, tree: Tree) -> tuple[Spec, str]:
 
     filled = [mount.target for mount in move(writable) if is_filled(tree, mount.target)]
     mounts, caches = move(spec.mounts), move(spec.caches)
+    for mount in caches:
+        if mount.target in filled and mount.target != home:
+            _uncover(mount, tree)
     return replace(spec, home=home, mounts=mounts, caches=caches, filled=filled), ""
 
 
@@ -73,6 +77,25 @@ def forget_deletions(upper: Path) -> None:
                     pending.append(entry.path)
                 elif _is_device(entry):
                     os.unlink(entry.path)
+
+
+def _uncover(kept: Mount, tree: Tree) -> None:
+    """Remove what earlier runs have left where this image has a file of its own."""
+    pending = [(kept.source, kept.target)]
+    while pending:
+        upper, folder = pending.pop()
+        for name in set(os.listdir(upper)).intersection(tree.list_names(folder)):
+            path, place = upper / name, f"{folder}/{name}"
+            if not stat.S_ISDIR(path.lstat().st_mode):
+                path.unlink()
+                continue
+            if not os.access(path, os.R_OK | os.W_OK | os.X_OK):
+                path.chmod(0o700)
+            if tree.find_kind(place) is Kind.FOLDER:
+                pending.append((path, place))
+            else:
+                folders.empty(path)
+                path.rmdir()
 
 
 def _is_device(entry: os.DirEntry[str]) -> bool:

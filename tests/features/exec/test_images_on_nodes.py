@@ -30,7 +30,7 @@ NO_CAPABILITY = "CapEff:\t0000000000000000\n"
 @pytest.fixture(scope="module")
 def programs(tmp_path_factory):
     return pack_tree(
-        make_system(tmp_path_factory.mktemp("tree"), "sh cat echo id grep ls mkdir rm")
+        make_system(tmp_path_factory.mktemp("tree"), "sh cat echo id grep ls mkdir rm chmod")
     )
 
 
@@ -75,6 +75,16 @@ def test_what_a_run_deletes_in_the_images_cache_is_back_in_the_next(user, progra
     assert run(user, image, "attended", "sh", "-ec", script)[0] == ".:\nnew\n\nnew:\nown\n"
     script = "cd ~/.cache; cat file gone/file new/file new/own"
     assert run(user, image, "attended", "sh", "-ec", script)[0] == "cached\n" * 3 + "kept\n"
+
+
+def test_the_kept_cache_hides_no_file_of_a_newer_image(user, programs, tmp_path):  # noqa: F811
+    old = write_layout(tmp_path / "old", programs, make_layer(("root/.cache/m/edited", b"1\n")))
+    script = "cd ~/.cache/m; echo 1 >>edited; echo 1 >added; mkdir folder; echo kept >own"
+    run(user, old, "attended", "sh", "-ec", f"{script}; chmod 555 .")
+    files = [(f"root/.cache/m/{name}", b"2\n") for name in ("edited", "added", "folder")]
+    new = write_layout(tmp_path / "new", programs, make_layer(*files))
+    script = "cd ~/.cache/m; cat edited added folder own"
+    assert run(user, new, "attended", "sh", "-ec", script)[0] == "2\n" * 3 + "kept\n"
 
 
 def test_a_run_starts_before_its_image_has_arrived(user, programs, tmp_path):  # noqa: F811
