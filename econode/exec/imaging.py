@@ -41,8 +41,11 @@ from econode.schemas.commands import CommandBid
 
 _FOLDER = b".image"
 """The folder of the image's tree in the manifest of included files."""
-_SHELL_WORD = re.compile(r"(?<![^\s;&|(<])[\w.][\w./+-]*(?![^\s;&|)])")
-"""An unquoted, relative path in a line of shell."""
+_SHELL_WORD = re.compile(
+    r"""(?s)(?P<kept>\\.|'[^']*'|"(?:\\.|[^"\\])*"|(?<![^\s;&|(])(?:cd|pushd)\s.*)"""
+    r"|(?<![^\s;&|(<])[\w.][\w./+-]*(?![^\s;&|)])"
+)
+"""A relative path in a line of shell. What is quoted, or follows a `cd`, is `kept` as it is."""
 _MOUNT_POINTS = (
     *(Entry(b"etc/" + name.encode(), Kind.FILE, mode=0o644) for name in REPLACED_ETC_FILES),
     Entry(b"var/tmp", Kind.FOLDER),
@@ -150,8 +153,8 @@ class ImagePacker:
 
     def _find_entry_point(self, image: OpenImage) -> list[str]:
         typed = self._options.entry_point
-        words = image.settings.entrypoint if typed is None else [typed]
-        return [] if words == [""] else _anchor(words or [], image)
+        words = _anchor(image.settings.entrypoint or [], image) if typed is None else [typed]
+        return [] if words == [""] else words
 
     def _name_withheld(self, variables: list[str], files: list[bytes]) -> None:
         say = self._display.print_status_once
@@ -230,6 +233,8 @@ def _anchor(words: Sequence[str], image: OpenImage) -> list[str]:
         return path if not is_searched and image.has_file(os.fsencode(path)) else word
 
     def complete_in_line(found: re.Match[str]) -> str:
+        if found["kept"]:
+            return found[0]
         before = found.string[: found.start()].rstrip()
         if before.endswith(">"):  # the command writes this file, which only works in the project
             return found[0]

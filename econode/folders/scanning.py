@@ -239,6 +239,8 @@ class Scanner:
                 entry = self._project.find_plain(path, status)
                 if rules.patterns and rules.judge(self._prefix + path, False) is Verdict.IGNORED:
                     entry = None
+                if self._used_images and self._prefix + path in self._used_images:
+                    entry = None
                 if entry is None or (status.st_dev, status.st_ino) in self._own_outputs:
                     others.append(name)
                 else:

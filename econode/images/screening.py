@@ -39,7 +39,10 @@ _SETTINGS = frozenset(
 )
 """The same for settings, which stay only if they hold a secret."""
 _LOGIN = re.compile(
-    rb"(?i)(_auth(token)?|npmAuth\w+|_password) *[=:] *[\"']?[^\s\"'$]|https?://[^/\s@$]+@"
+    rb"(?im)(_auth(token)?|npmAuth\w+|_password)( *[=:] *[\"']?|\"? +\")[^\s\"'$]"
+    rb"|https?://[^/\s@$]+@"
+    rb"|^BUNDLE_\w+__\w+: *\"?[^\s\":/]+:[^\s\"/]"
+    rb"|^[ \t]*(-u|(--)?(proxy-)?user)\b[ =:]+[^\s:]+:\S"
 )
 """In such a file, any literal value in these places is a secret, however plain it looks."""
 _SYSTEM_SETTINGS = (b"etc/pip.conf", b"etc/xdg/pip/pip.conf", b"etc/npmrc", b"etc/gitconfig")
@@ -79,11 +82,11 @@ def list_secret_files(image: OpenImage, own_home: bytes = b"") -> list[bytes]:
     """
     working_folder = os.fsencode(image.settings.working_dir or "").strip(b"/")
     homes = {x.path for x, _ in image.files if len(x.path) < 300 and _HOME.fullmatch(x.path)}
-    homes |= {working_folder, own_home.strip(b"/")} - {b""}
+    homes |= {working_folder, own_home.strip(b"/")}
     secrets = Secrets(os.environ)
 
     def list_below_homes(paths: Iterable[bytes]) -> set[bytes]:
-        return {home + b"/" + path for home in homes for path in paths}
+        return {os.path.join(home, path) for home in homes for path in paths}
 
     settings = list_below_homes(_SETTINGS).union(_SYSTEM_SETTINGS)
     credentials = list_below_homes(_CREDENTIALS)
@@ -93,7 +96,7 @@ def list_secret_files(image: OpenImage, own_home: bytes = b"") -> list[bytes]:
         if entry.path in settings:
             is_secret = _has_credentials(image.read_file(entry.path, SECRET_SEARCH_BYTES), secrets)
         else:
-            is_private = folder in homes or folder == working_folder
+            is_private = folder in homes
             is_secret = entry.path in credentials or (is_private and _has_private_name(entry, name))
         if is_secret and (entry.content or entry.kind is Kind.FOLDER):
             found.append(entry.path)

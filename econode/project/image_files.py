@@ -1,5 +1,6 @@
 """Recognises a container image among a project's files, by its content and under any name."""
 
+import lzma
 import os
 import re
 import zlib
@@ -11,8 +12,11 @@ HEAD_BYTES = 256 << 10
 _BLOCK = 512
 _MEMBERS_MAX = 8
 _IMAGE_MEMBER = re.compile(
-    rb"(^|/)(oci-layout|blobs/sha256/.*|[0-9a-f]{64}(/(layer\.tar|VERSION)|\.tar|\.json))$"
+    rb"(^|/)(oci-layout|blobs/sha256/.*|sha256:[0-9a-f]{64}"
+    rb"|[0-9a-f]{64}(/(layer\.tar|VERSION)|\.tar(\.gz|\.zst)?|\.json))$"
 )
+_GZIP, _XZ = b"\x1f\x8b", b"\xfd7zXZ\0"
+_XZ_MEMORY_BYTES = 128 << 20
 _SIF_MARK = slice(32, 41), b"SIF_MAGIC"
 
 
@@ -41,8 +45,10 @@ def is_image_head(head: bytes) -> bool:
 
 
 def _expand(head: bytes) -> bytes:
-    with suppress(zlib.error, zstandard.ZstdError):
-        if head.startswith(b"\x1f\x8b"):
+    with suppress(zlib.error, lzma.LZMAError, zstandard.ZstdError):
+        if head.startswith(_XZ):
+            return lzma.LZMADecompressor(memlimit=_XZ_MEMORY_BYTES).decompress(head, HEAD_BYTES)
+        if head.startswith(_GZIP):
             return zlib.decompressobj(wbits=31).decompress(head, HEAD_BYTES)
         if head.startswith(zstandard.FRAME_HEADER):
             return zstandard.ZstdDecompressor().stream_reader(head).read(HEAD_BYTES)
@@ -54,7 +60,7 @@ def is_image_file(location: bytes) -> bool:
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with suppress(OSError), open(os.open(location, flags), "rb", 0) as file:
         head = file.read(_BLOCK)
-        is_packed = head.startswith((b"\x1f\x8b", zstandard.FRAME_HEADER))
+        is_packed = head.startswith((_GZIP, _XZ, zstandard.FRAME_HEADER))
         if is_packed or head[257:262] == b"ustar":
             head += file.read(HEAD_BYTES)
         return is_image_head(head)

@@ -2,6 +2,7 @@
 
 import gzip
 import json
+import lzma
 import os
 import shutil
 import subprocess
@@ -266,6 +267,8 @@ ARCHIVES = {
     "podman": save_archive({"a" * 64 + ".tar": BASE}, gzip.compress),
     "oci": save_archive(list_parts([("a", "amd64", [BASE], {})]), zstandard.compress),
     "list first": save_archive({"manifest.json": b'[{"Layers": []}]'}, gzip.compress),
+    "crane": save_archive({"sha256:" + "a" * 64: os.urandom(300_000)}),
+    "xz": save_archive({"a" * 64 + ".tar.gz": os.urandom(300_000)}, lzma.compress),
     "sif": SIF,
 }
 
@@ -286,6 +289,17 @@ def test_an_image_in_a_project_goes_only_after_its_own_yes(tmp_path, kind):
         assert scan(*extras).entries.keys() == {b"data.tgz", *[b"study.bin"] * len(extras)}
 
 
+def test_the_runs_own_image_stays_though_the_index_calls_it_plain(tmp_path, monkeypatch):
+    monkeypatch.setattr("econode.folders.project.is_settled", lambda *_: True)
+    trip = Trip(tmp_path)
+    (trip.home / "odd.tar").write_bytes(save_archive({"layer": BASE}))
+    root = bytes(trip.home)
+    project = trip.open_project(root)
+    assert b"odd.tar" in scan_project(project, Scope(root, root)).entries
+    used = frozenset([Extra(ExtraKind.IMAGE, root + b"/odd.tar")])
+    assert not scan_project(project, Scope(root, root, used)).entries
+
+
 def test_a_sif_file_gets_a_way_to_convert_it(tmp_path):
     (tmp_path / "a.sif").write_bytes(SIF)
     with pytest.raises(Problem, match="it is a SIF file") as raised:
@@ -297,8 +311,12 @@ def test_tools_credentials_stay_below_each_home_and_plain_settings_go(tmp_path):
     stay = {"root/.cache/huggingface/token": b"x", "home/ann/.config/gh/hosts.yml": b"x"}
     stay |= {"srv/app/.git-credentials": b"x", "home/ann/.npmrc": b"//r/:_authToken=abc"}
     stay["root/.pip/pip.conf"] = b"index-url = https://ann:pw@localhost/simple"
+    stay["root/.bundle/config"] = b'---\nBUNDLE_GEMS__LOCALHOST: "ann:pw"'
+    stay |= {"root/.curlrc": b'user = "ann:pw"', "root/.yarnrc": b'"//r/:_authToken" "abc"'}
+    stay[".cache/huggingface/token"] = b"x"  # of a user whose home is /
     go = {"root/.npmrc": b"fund=false", "home/ann/.config/pip/pip.conf": b"timeout = 60"}
     go |= {"root/.cache/huggingface/hub/a": b"x", "usr/lib/test/.config/gh/hosts.yml": b"x"}
+    go["home/ann/.bundle/config"] = b'BUNDLE_MIRROR__ALL: "http://localhost:80"'
     variables = ["MAX_TOKENS=512", "DB_PASSWORD=1234", "API_TOKEN=1234", "HOME=/srv/app"]
     environment = pack(write_layout(tmp_path, make_layer(*(stay | go).items()), Env=variables))
     assert read_files(environment) == go
@@ -338,7 +356,12 @@ def test_a_user_that_the_image_lacks_is_refused(tmp_path):
     [
         ({"Entrypoint": [""], "Cmd": ["a"]}, None, ["a"]),
         ({"Entrypoint": ["./start"], "Cmd": ["app.py"]}, None, ["/app/start", "/app/app.py"]),
-        ({"Entrypoint": ["./start"], "Cmd": ["app.py"]}, "sh", ["sh"]),
+        ({"Entrypoint": ["./start"], "Cmd": ["app.py"]}, "./start", ["./start"]),
+        (
+            {"Cmd": ["sh", "-c", 'cat app.py "a app.py b" && cd /srv && cat app.py']},
+            None,
+            ["sh", "-c", 'cat /app/app.py "a app.py b" && cd /srv && cat app.py'],
+        ),
         (
             {"Cmd": ["/bin/sh", "-c", "start app.py 'app.py' >app.py; ./start"]},
             None,
