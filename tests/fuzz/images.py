@@ -2,9 +2,12 @@
 
 import gzip
 import io
+import lzma
 import tarfile
 import tempfile
 from pathlib import Path
+
+import zstandard
 
 from econode.formats.commands.manifest import decode_manifest, encode_manifest
 from econode.images.flattening import Flattener
@@ -41,6 +44,12 @@ def make_archives() -> list[bytes]:
     saved = {"manifest.json": b'[{"Config": "c", "Layers": []}]', "c": b'{"os": "linux"}'}
     layout = list_parts([("a", "amd64", [b""], {"Env": ["A=b"]})])
     return [make_layer(*parts.items()).rstrip(b"\0") + bytes(1_024) for parts in (saved, layout)]
+
+
+def make_heads() -> list[bytes]:
+    archive = make_archives()[0]
+    packed = gzip.compress(archive, mtime=0), lzma.compress(archive), zstandard.compress(archive)
+    return [archive, *packed]
 
 
 def choose_from_archive(data: bytes) -> int:
