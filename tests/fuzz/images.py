@@ -13,7 +13,8 @@ from econode.formats.commands.manifest import decode_manifest, encode_manifest
 from econode.images.flattening import Flattener
 from econode.images.indexes import choose_image
 from econode.images.sources import extract_parts
-from econode.images.unpacking import Archive, Budget
+from econode.images.unpacking import Archive, BadImage, Budget
+from econode.project.image_files import is_image_head
 from node.folders.checkout import check_tree
 from tests.containers.images import link, list_parts, make_layer
 
@@ -50,6 +51,11 @@ def make_heads() -> list[bytes]:
     archive = make_archives()[0]
     packed = gzip.compress(archive, mtime=0), lzma.compress(archive), zstandard.compress(archive)
     return [archive, *packed]
+
+
+def require_image(head: bytes) -> None:
+    if not is_image_head(head):
+        raise BadImage("it is no image")
 
 
 def choose_from_archive(data: bytes) -> int:

@@ -44,7 +44,6 @@ from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode
 from econode.images.unpacking import BadImage
 from econode.machine import environments
 from econode.pool.remote.packs import decode_responses
-from econode.project.image_files import is_image_head
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
@@ -418,7 +417,7 @@ TARGETS: dict[str, Target] = {
     "system_listing": Target(programs.read_listing, (InvalidBytes,), programs.make_listings),
     "uploaded_archive": Target(programs.read_archive, (Problem,), programs.make_archives),
     "image_layer": Target(images.flatten_layer, (BadImage,), images.make_layers),
-    "image_head": Target(is_image_head, (), images.make_heads),
+    "image_head": Target(images.require_image, (BadImage,), images.make_heads),
     "image_archive": Target(images.choose_from_archive, (BadImage,), images.make_archives),
     "checked_result": Target(programs.compare_result, (), programs.make_results),
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
