@@ -27,6 +27,8 @@ def test_files_travel_sealed_or_plain_and_outlive_their_executor(tmp_path):
         lab.invite(["buyer"])
         command = ("--command", "tail -c {count} {input} > {output}", "--name", "end")
         lab.sell(MEMBERS, *command, "--param", "count=5:0..999999", "--verification", "exact")
+        for name in MEMBERS:  # `sell` waits only until the founder sees the offers
+            lab.wait_offer("buyer", "end", lab.peer_ids[name])
         with lab.connect("buyer") as node:
             result = node.run("end", large, params={"count": 600_000})
             assert result.files[0].name == "output.bin"
