@@ -47,7 +47,7 @@ class PathNames:
         """The options that send these paths."""
         return join_few([f"--include {self.quote(path)}" for path in paths], " ")
 
-    def summarize(self, paths: Collection[bytes]) -> str:
+    def summarize(self, paths: Collection[bytes], full_list: str = "") -> str:
         """Name a few paths each, and many by their folders or endings."""
         if len(paths) <= NAMES_SHOWN:
             return self.list_each(paths)
@@ -62,7 +62,7 @@ class PathNames:
             common = os.path.commonpath(members)
             name = f"{self.show(common)}/" if is_within(common, pattern) else self.show(pattern)
             items.append(f"{name} ({format_count(len(members), 'file')})")
-        return join_few(items)
+        return join_few(items, full_list=full_list)
 
     def _find_group(self, path: bytes) -> bytes:
         """The outermost folder below the working folder or the root, or else a pattern."""

@@ -1,7 +1,7 @@
 """Tells the user what a job has delivered and what is held, and asks whether to accept it."""
 
 import os
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
 from econode.exec.paths import NAMES_SHOWN, PathNames, join_few
@@ -119,9 +119,7 @@ class Reporter:
 
     def _describe_versions(self, records: list[Held]) -> str:
         folders = sorted({f"{RESULTS_FOLDER}/{held.run}".encode() for held in records})
-        names = self._name(
-            {x.entry.path for x in records if _needs_own_mention(x)}, list_paths(records)
-        )
+        names = self._name(filter(_needs_own_mention, records), list_paths(records))
         return (
             f"held, since no check has confirmed them: {names}. To take a version:"
             f" econode job fetch {self._job} --accept {self._names.quote(folders[0])}"
@@ -191,13 +189,17 @@ class Reporter:
 
     def _list(self, records: list[Held]) -> str:
         """Name the files that hold code or the user's text, and summarize the others."""
-        each = {held.entry.path for held in records if _needs_own_mention(held)}
-        return self._name(each, {held.entry.path for held in records})
+        return self._name(filter(_needs_own_mention, records), {x.entry.path for x in records})
 
-    def _name(self, each: set[bytes], paths: set[bytes]) -> str:
-        self._only_counted.update(sorted(each)[NAMES_SHOWN:])
-        singly = self._names.list_each(each, f"`econode job fetch {self._job} --json`")
-        return ", ".join(filter(None, (singly, self._names.summarize(paths - each))))
+    def _name(self, single: Iterable[Held], paths: set[bytes]) -> str:
+        """The user's own source code comes first, since a long list is cut."""
+        ranked = sorted((not held.is_own_source, held.entry.path) for held in single)
+        each = list(dict.fromkeys(path for _, path in ranked))
+        self._only_counted.update(each[NAMES_SHOWN:])
+        full_list = f"`econode job fetch {self._job} --json`"
+        singly = join_few(list(map(self._names.show, each)), full_list=full_list)
+        others = self._names.summarize(paths.difference(each), full_list)
+        return ", ".join(filter(None, (singly, others)))
 
     def _list_places(self, records: Collection[Held]) -> list[bytes]:
         working_folder = load_terms(self._project.history, self._job).working_folder
@@ -215,8 +217,7 @@ class Reporter:
         return self._display.ask("Accept them? [y/N]") in YES
 
     def _describe_outdated(self, records: list[Held]) -> str:
-        sources = {held.entry.path for held in records if held.is_own_source}
-        names = self._name(sources, list_paths(records))
+        names = self._name((held for held in records if held.is_own_source), list_paths(records))
         return f"out of date here: {names}. {self._advise(records)}"
 
     def _advise(self, records: list[Held]) -> str:

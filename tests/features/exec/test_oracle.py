@@ -9,10 +9,12 @@ from econode.folders.accepting import Acceptance
 from econode.folders.continuing import Continuation
 from econode.folders.local_tree import LocalTree
 from econode.folders.placing import Report
-from tests.features.exec.oracle import Oracle
+from tests.features.exec.oracle import SOURCES, Oracle
 from tests.features.exec.trips import Trip
 
 STEPS = 14
+QUICK = {*range(18), 45, 66}
+"""The last two seeds hold more files than a message names."""
 
 
 class WithoutNodes:
@@ -22,6 +24,13 @@ class WithoutNodes:
         self.is_trusted = partner == "trusted"
         self.trip.screen.answer = "y" if partner == "approved" else None
 
+    def read(self):
+        """The messages, and the list to which they refer. Source code must be named directly."""
+        text = self.trip.screen.read()
+        if "--json` lists" not in text:
+            return text
+        return f"{text}\n{' '.join(self.trip.screen.summary.held.keys() - set(SOURCES))}"
+
     def start(self, script):
         self.trip.send()
         return self.trip.job, script
@@ -29,7 +38,7 @@ class WithoutNodes:
     def finish(self, job):
         self.trip.job, script = job
         self.trip.fetch(script, is_trusted=self.is_trusted)
-        return self.trip.output, self.trip.screen.read()
+        return self.trip.output, self.read()
 
     def run(self, script):
         return self.finish(self.start(script))
@@ -49,11 +58,11 @@ class WithoutNodes:
             trip.job = replace(trip.job, part=text, checkout=trip.check_out(trip.job.shipment))
             report.add(trip.deliver(trip.collect(script.replace("{}", text)), self.is_trusted))
         trip.tell(report)
-        return trip.screen.read()
+        return self.read()
 
     def accept(self, paths):
         self.trip.tell(self.trip.accept(*paths))
-        return self.trip.screen.read()
+        return self.read()
 
 
 def locate_ignoring_case(tree, path):
@@ -74,7 +83,7 @@ def play(tmp_path, monkeypatch, seed):
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(18), *(pytest.param(x, marks=pytest.mark.full) for x in range(18, 300))]
+    "seed", [x if x in QUICK else pytest.param(x, marks=pytest.mark.full) for x in range(300)]
 )
 def test_a_series_ends_as_at_home(tmp_path, monkeypatch, seed):
     play(tmp_path, monkeypatch, seed)
