@@ -115,7 +115,7 @@ class ProjectPacker:
             yield from self._system.explain_difference()
 
     def explain_failure(self, peers: Collection[str], output: bytes = b"") -> Iterator[str]:
-        """What the choice of system may have to do with a command's failure at these sellers."""
+        """Hints for a failed command: how the system that it ran in differs from home's."""
         if line := self._checker.system.make_advice(peers).explain_failure():
             yield line
         if self._system is not None and not self._checker.system.uses.keys().isdisjoint(peers):

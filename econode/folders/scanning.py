@@ -513,7 +513,8 @@ def _judge_target(
 ) -> Omission | None:
     """Why no consent can send the target of the link at `location`.
 
-    The name of a package that `is_cached` is no sign of a secret: R has one called `credentials`.
+    `is_cached` means that the target is in a package cache. A package's name does not mark it as
+    a secret: R has a package called `credentials`.
     """
     if holds_home(target) or any(is_within(tree, target) for tree in folder.trees):
         return Omission.ENDLESS_LINK

@@ -37,7 +37,7 @@ _SETTINGS = frozenset(
     .cargo/config.toml .bundle/config .config/wandb/settings .wgetrc .curlrc .Rprofile
     """.split()
 )
-"""The same for settings, which stay only if they hold a secret."""
+"""Settings files below a home directory. One is withheld only if it holds a secret."""
 _LOGIN = re.compile(
     rb"(?im)(_auth(token)?|npmAuth\w+|_password)( *[=:] *[\"']?|\"? +\")[^\s\"'$]"
     rb"|https?://[^/\s@$]+@"

@@ -125,7 +125,7 @@ def _list_yarn_archives(_: str, folder: str) -> CachedFiles:
 
 
 def _read_text(location: str) -> str:
-    """A file's text; empty if there is no such regular file."""
+    """The text of the file at `location`, or an empty string if no regular file is there."""
     if not os.path.isfile(location):
         return ""
     with open(location, encoding="utf-8-sig") as file:

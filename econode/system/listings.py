@@ -38,8 +38,9 @@ _KEPT_SECONDS = 7 * 86_400
 
 
 class Summary(msgspec.Struct, frozen=True):
-    """What a part holds. The relative paths in `edited`, `withheld` and `private` stay at home.
+    """The number and size of the files in one part of the system, such as /usr.
 
+    `edited`, `withheld` and `private` are the relative paths of files that are not sent.
     `recipe` is that of the listing; empty if the part was only measured.
     """
 

@@ -16,7 +16,7 @@ GENERATED_STATE = b"""
     cache/fontconfig lib/texmf lib/ghostscript lib/dpkg/status lib/ghc/package.conf.d lib/gems
     lib/aspell lib/ispell lib/dictionaries-common lib/xml-core lib/sgml-base
 """.split()
-"""The same in /var. Nothing else of /var is listed."""
+"""The paths in /var that packages' scripts write. Nothing else of /var is listed."""
 UNUSED_FOLDERS = frozenset(
     b"""
     src local lib/modules lib/firmware lib/debug lib/wsl modules firmware
@@ -24,7 +24,7 @@ UNUSED_FOLDERS = frozenset(
 )
 """The folders of /usr, and of a separate /lib, that are the kernel's or the owner's own."""
 OWNERS_FOLDERS = frozenset({b"src", b"etc", b"var"})
-"""The same for /usr/local."""
+"""The folders of /usr/local that hold the owner's sources, settings and data."""
 MANUALS = tuple(b"/share/" + name for name in (b"doc", b"man", b"info", b"help", b"gtk-doc"))
 
 

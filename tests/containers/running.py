@@ -25,7 +25,7 @@ PYTHON = str(PREFIX / "bin" / f"python3.{sys.version_info.minor}")
 IMAGE = None
 """The tree that containers get in place of the host's system."""
 SYSTEM = None
-"""The same, but served as a buyer's system."""
+"""A tree that replaces the host's system too, but is served as a buyer's system."""
 
 
 def shell(source):
