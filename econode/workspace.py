@@ -21,17 +21,18 @@ from typing import Self, Unpack
 from econode.commands import CompletedCommand, complete, decode_text, spawn
 from econode.connection import connect_anew
 from econode.errors import CommandFailed
-from econode.exec import returning, summarizing
+from econode.exec import session
+from econode.exec.deliver import earlier_job
+from econode.exec.describe.interfaces import Door
+from econode.exec.describe.options import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.doors import Door
-from econode.exec.forwarding import Forwarder
 from econode.exec.handover import CommandOptions, check_summary, make_workspace_request, read_argv
 from econode.exec.link import Link
-from econode.exec.options import PortPair
 from econode.exec.program_display import ProgramDisplay, open_caller
 from econode.exec.routes import SHOW
-from econode.exec.stepping import Step, StepOptions
+from econode.exec.run.ports import Forwarder
 from econode.exec.summary import Summary
+from econode.exec.workspaces.step import Step, StepOptions
 from econode.formats.commands.messages import STDERR, STDOUT, Done, Interrupt
 from econode.formats.commands.steps import IDLE_SECONDS, INPUT_BYTES_MAX
 from econode.node import Node
@@ -93,8 +94,8 @@ class Workspace:
                 link = Link(partial(open_caller, connect_anew(node).describe()), display)
                 self._link = opened.enter_context(closing(link))
                 job = link.call(SHOW, prefix=self.job)
-                self._command = returning.find_running(link, job)
-                self._files = returning.open_workspace_files(link, job, opened)
+                self._command = earlier_job.find_running(link, job)
+                self._files = earlier_job.open_workspace_files(link, job, opened)
             except Problem as problem:
                 raise self._make_failure(problem) from None
             self._opened = opened.pop_all()
@@ -144,7 +145,7 @@ class Workspace:
         options = StepOptions(read_argv(args, shell, env), env or {}, read_input)
         display = _StepDisplay(capture_output)
         exit_code, has_timed_out = self._run_step(options, display, timeout)
-        summarizing.note_job(self._link, display.summary)
+        session.note_job(self._link, display.summary)
         outputs = [bytes(x) for x in display.captured.values()] if display.captured else []
         if timeout is not None and has_timed_out:
             raise subprocess.TimeoutExpired(args, timeout, *outputs)

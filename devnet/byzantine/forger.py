@@ -6,7 +6,7 @@ from pathlib import Path
 from econode.formats.commands.messages import Order, Outcome
 from node.cli import main
 from node.containers.spec import Spec
-from node.features.pooling.exec.running import CommandRunner
+from node.features.pooling.exec.seller.execution import CommandRunner
 from node.features.pooling.runs.attempt import Attempt
 
 

@@ -15,7 +15,7 @@ import msgspec
 
 from econode.connection import connect_anew
 from econode.errors import CommandFailed, Error
-from econode.exec.doors import Door
+from econode.exec.describe.interfaces import Door
 from econode.exec.summary import Summary
 from econode.formats.commands.steps import IDLE_SECONDS_MAX
 from econode.node import Node

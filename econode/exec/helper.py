@@ -16,10 +16,10 @@ from dataclasses import asdict
 from functools import partial
 from typing import Any, NoReturn
 
-from econode.exec import starting, summarizing
+from econode.exec import session, stages
+from econode.exec.describe.interfaces import Door
+from econode.exec.describe.options import Options, list_paths, read_memory
 from econode.exec.display import Display
-from econode.exec.doors import Door
-from econode.exec.options import Options, list_paths, read_memory
 from econode.exec.program_display import ProgramDisplay, open_caller
 from econode.folders.consent import Consent
 from econode.formats.commands.steps import WORKSPACE_ARGV
@@ -67,21 +67,21 @@ def _read_options(request: dict[str, Any]) -> Options:
 
 
 def _serve(request: dict[str, Any], display: Display) -> int:
-    with summarizing.open_link(partial(open_caller, request["node"]), display) as link:
+    with session.open_link(partial(open_caller, request["node"]), display) as link:
         if request["action"] == "start":
             options = _read_options(request)
             consent = Consent(os.getcwdb(), options.paths)
-            options = starting.complete_options(options, consent, display)
-            return starting.run_command(options, link, consent)
-        from econode.exec import returning
+            options = stages.complete_options(options, consent, display)
+            return stages.run_command(options, link, consent)
+        from econode.exec.deliver import earlier_job
 
         if request["action"] == "step":
             variables = request["options"].get("env", {})
-            return returning.run_inside(link, request["job"], request["argv"], variables)
-        os.chdir(returning.find_root(link, request["job"]))
+            return earlier_job.run_inside(link, request["job"], request["argv"], variables)
+        os.chdir(earlier_job.find_root(link, request["job"]))
         if request["action"] == "attach":
-            return returning.attach(link, request["job"])
-        return returning.fetch(link, request["job"], bool(request["accept"]), request["accept"])
+            return earlier_job.attach(link, request["job"])
+        return earlier_job.fetch(link, request["job"], bool(request["accept"]), request["accept"])
 
 
 def _exit_with_parent(parent: int, display: Display, is_step: bool) -> None:
@@ -124,7 +124,7 @@ def main() -> None:
         start_thread(_exit_with_parent, request["parent"], display, request["action"] == "step")
         start_thread(_pass_signals, signal_pipe, display)
         try:
-            exit_code = summarizing.perform(partial(_serve, request), display)
+            exit_code = session.perform(partial(_serve, request), display)
         except KeyboardInterrupt:
             exit_code = 128 + signal.SIGINT
         exchange.write("\n" + json.dumps(asdict(display.summary)) + "\n")

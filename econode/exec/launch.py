@@ -4,14 +4,14 @@ import os
 from collections.abc import Collection
 from typing import TYPE_CHECKING
 
-from econode.exec.checking import SellerChecker
+from econode.exec.deliver.reporter import Reporter
 from econode.exec.display import shorten
-from econode.exec.environment import EnvironmentPacker
+from econode.exec.job import OpenJob
 from econode.exec.link import Seller
-from econode.exec.open_job import OpenJob
-from econode.exec.orders import OrderMaker
-from econode.exec.packing import ProjectPacker
-from econode.exec.reporting import Reporter
+from econode.exec.pack.environment import EnvironmentPacker
+from econode.exec.pack.packer import ProjectPacker
+from econode.exec.place.candidates import SellerChecker
+from econode.exec.run.orders import OrderMaker
 from econode.folders.baseline import Baseline
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
@@ -22,7 +22,7 @@ from econode.schemas.jobs import (
 from econode.text.quantities import format_cost
 
 if TYPE_CHECKING:
-    from econode.exec.chaining import Chain
+    from econode.exec.chains.chain import Chain
 
 
 def describe_cost(job: JobShown) -> str:
@@ -54,7 +54,7 @@ class Launch:
         environment_packer = EnvironmentPacker(self.options, self.display)
         images = None
         if self.options.image:
-            from econode.exec.imaging import ImagePacker  # slow to import
+            from econode.exec.pack.image import ImagePacker  # slow to import
 
             images = ImagePacker(self.options, self.display)
         self.checker = SellerChecker(job, self.open_project, environment_packer, images)

@@ -8,8 +8,8 @@ from econode.client.address import Place
 from econode.client.caller import Caller
 from econode.client.plain_transport import PlainTransport
 from econode.client.transport import Blocking, finish
+from econode.exec.describe.interfaces import Door, rename_options
 from econode.exec.display import Display
-from econode.exec.doors import Door, rename_options
 from econode.exec.link import explain
 from econode.formats.commands.messages import STDERR
 from econode.problem import Problem

@@ -24,7 +24,7 @@ from econode import async_commands
 from econode.async_commands import AsyncCommand
 from econode.connection import Connection
 from econode.errors import CommandFailed, Error
-from econode.exec.doors import Door
+from econode.exec.describe.interfaces import Door
 from econode.exec.handover import (
     CommandOptions,
     make_job_request,

@@ -22,7 +22,8 @@ from econode.formats.commands.queue_messages import (
     WAITING_MAX,
     Pause,
 )
-from protocols.runs.sweeps import ANYWHERE, HOME, Array, SweepRecord, deal
+from econode.formats.commands.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE, deal
+from protocols.runs.sweeps import ANYWHERE, HOME, Array, SweepRecord
 
 MOVES_MAX = 4
 """The most moves of one input to idle machines. Those may all lack the memory for it."""
@@ -30,11 +31,8 @@ _RETURNS_MAX = 4 * MOVES_MAX
 """After so many moves of any kind, an input returns to no machine that has failed it."""
 UNREACHABLE_SECONDS_MAX = 600
 """With `--retry`, detached inputs leave a machine that has been unreachable for this long."""
-ATTENDED_UNREACHABLE_SECONDS_MIN = 20
-"""Attended inputs leave it for an idle machine after as long as they had run, and at least this."""
 REST_SECONDS = 20
 _UNDELIVERED_PER_SLOT = 8
-UNREACHABLE = "it cannot be reached"
 DISTRUSTED = "it has returned wrong results"
 FULL_TRUST = 100
 _TRUST_AT_ONE_WITNESS = 80

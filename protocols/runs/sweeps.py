@@ -15,7 +15,7 @@ New fields need defaults: release 0.5.0 has stored these records without them.
 """
 
 import hashlib
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
 
 import msgspec
 
@@ -252,18 +252,3 @@ def _remove(array: Array, inputs: Iterable[int]) -> None:
         array.undelivered = [index for index in array.undelivered if index not in gone]
         array.leaving = [index for index in array.leaving if index not in gone]
         array.unsent = [batch for batch in array.unsent if gone.isdisjoint(batch)]
-
-
-def deal(count: int, weights: Sequence[int], room: Sequence[int]) -> list[int]:
-    """The place of each input, in proportion to `weights`. They must have `room` for all.
-
-    Places take turns, so the last inputs are the last of every queue.
-    """
-    dealt = [0] * len(weights)
-    places = []
-    for _ in range(count):
-        open_places = (place for place in range(len(dealt)) if dealt[place] < room[place])
-        chosen = min(open_places, key=lambda place: (dealt[place] + 1 << 32) // weights[place])
-        dealt[chosen] += 1
-        places.append(chosen)
-    return places

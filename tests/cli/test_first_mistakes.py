@@ -2,10 +2,10 @@
 
 import pytest
 
-from econode.exec.checking import explain_no_seller
+from econode.exec.place.candidates import explain_no_seller
 from econode.problem import Problem
 from node.commands.copying import complete_commands
-from node.features.pooling.exec.commands.running import perform
+from node.features.pooling.exec.commands.connection import perform
 
 
 @pytest.mark.parametrize("words", [["status"], ["id"], ["config", "show"], ["ledger", "verify"]])

@@ -11,8 +11,8 @@ import pytest
 
 from econode.environments.description import decode_description
 from econode.errors import Error
-from econode.exec.checking import SellerChecker
-from econode.exec.environment import EnvironmentPacker
+from econode.exec.pack.environment import EnvironmentPacker
+from econode.exec.place.candidates import SellerChecker
 from econode.folders.consent import Consent
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules

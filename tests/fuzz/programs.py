@@ -12,11 +12,11 @@ import msgspec
 import zstandard
 
 from devnet.vectors.commands import CASES
-from econode.exec.verifying.files import FileDiffer
+from econode.exec.checks.files import FileDiffer
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
-from node.features.pooling.exec.archives import UploadedFolder, write_archive
+from node.features.pooling.exec.http.archives import UploadedFolder, write_archive
 from node.systems.listing import Listing
 from protocols.runs.series import list_busy_cores
 

@@ -17,7 +17,7 @@ from devnet.bench.report import Recorder, Report
 from devnet.bench.sharing.bare_node import ROOT_VARIABLE
 from devnet.bench.sharing.exec_image import write_archive
 from devnet.bench.sharing.exec_ways import Exec
-from econode.exec.environment import SNAPSHOT_BYTES_MAX
+from econode.exec.pack.environment import SNAPSHOT_BYTES_MAX
 from node.problem import Problem
 
 _PROGRAMS = ("debootstrap", "latexmk", "pdflatex", "make", "gcc")

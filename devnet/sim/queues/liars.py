@@ -27,7 +27,7 @@ from crdt.reputation import PPM
 from devnet.sim.queues.figures import FIRST_SEED
 from devnet.sim.queues.machine import DAY_S, Job
 from devnet.sim.queues.market import BUYERS, DAYS, MACHINES, SUSPECT, Request, Rules, World
-from econode.exec import award
+from econode.exec.place import award
 from identity.schema import U63_MAX
 
 WORK_RATIO_MAX = 0.25

@@ -15,8 +15,8 @@ from typing import Literal, NamedTuple
 from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
 from crdt.reputation import PPM
 from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
-from econode.exec import award
-from econode.exec.award import Demand, Offer
+from econode.exec.place import award
+from econode.exec.place.award import Demand, Offer
 from econode.formats.commands.queue_messages import NO_BID, USUAL_BID
 from protocols.runs import bidding
 from protocols.runs.bidding import find_wait_s

@@ -18,12 +18,13 @@ from trio.testing import MockClock
 from devnet.sim.queues.sweep_sellers import JOB, NEVER, Seller
 from econode.formats.commands import messages
 from econode.formats.commands.queue_messages import Add, Member
+from econode.formats.commands.sweep_rules import deal
 from econode.schemas.sweeps import SweepInput, SweepPlace, SweepResult, SweepRun, SweepTurn
-from node.features.pooling.exec import turns
-from node.features.pooling.exec.shepherd import Shepherd
+from node.features.pooling.exec.buyer import turns
+from node.features.pooling.exec.buyer.shepherd import Shepherd
 from node.features.pooling.runs.store import RunStore
 from protocols.runs.placing import Placement
-from protocols.runs.sweeps import Array, SweepRecord, deal
+from protocols.runs.sweeps import Array, SweepRecord
 
 _HORIZON_S = 50_000.0
 

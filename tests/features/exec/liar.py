@@ -4,9 +4,9 @@ So the seller's programs and conditions stay those of an honest one.
 """
 
 from node.cli import main
-from node.features.pooling.exec import running
+from node.features.pooling.exec.seller import execution
 
 if __name__ == "__main__":
-    honest = running.list_variables
-    running.list_variables = lambda *given: honest(*given) | {"LIAR": "1"}
+    honest = execution.list_variables
+    execution.list_variables = lambda *given: honest(*given) | {"LIAR": "1"}
     main()

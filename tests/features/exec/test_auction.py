@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.exec.auction import Auction
+from econode.exec.place.auction import Auction
 from econode.schemas.commands import CommandBid, CommandBids
 
 

@@ -16,12 +16,12 @@ import numpy as np
 import pytest
 from msgspec.structs import replace
 
+from econode.exec.checks import witnesses
+from econode.exec.checks.comparison import Comparer, Result
+from econode.exec.checks.vote import Finding, Vote
+from econode.exec.checks.witnesses import Runner, collect_result, make_output
 from econode.exec.link import Seller
-from econode.exec.remote import RemoteCommand
-from econode.exec.verifying import witnesses
-from econode.exec.verifying.results import Comparer, Result
-from econode.exec.verifying.voting import Finding, Vote
-from econode.exec.verifying.witnesses import Runner, collect_result, make_output
+from econode.exec.run.remote_command import RemoteCommand
 from econode.folders.baseline import Baseline, Terms
 from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import Entry, Kind

@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from econode.exec.including import list_mounts
+from econode.exec.pack.includes import list_mounts
 from econode.folders.baseline import GitView
 from econode.machine.package_index import find_uv
 from tests.features.exec.trips import Trip, shell

@@ -9,9 +9,9 @@ import pytest
 
 from econode.environments.program_packages import find_toolchain, read_home_version
 from econode.environments.python_signs import has_sign_of_python
-from econode.exec import renv_library
-from econode.exec.dependencies import add_caches, find_unrunnable, list_locks
-from econode.exec.environment import Environment
+from econode.exec.pack import renv_library
+from econode.exec.pack.dependencies import add_caches, find_unrunnable, list_locks
+from econode.exec.pack.environment import Environment
 from econode.project.languages import list_cached
 from econode.project.target import Target
 from tests.features.exec.installed_projects import write_files

@@ -4,7 +4,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.features.pooling.exec.buying import has_owner_ended
+from node.features.pooling.exec.buyer.purchases import has_owner_ended
 
 
 @pytest.mark.parametrize(

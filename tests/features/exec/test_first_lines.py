@@ -8,8 +8,8 @@ import sys
 import pytest
 
 from econode.environments.program_packages import add_home_versions, suggest_option
-from econode.exec import toolchains
-from econode.exec.single import _describe_terms
+from econode.exec.place import toolchains
+from econode.exec.run.single_command import _describe_terms
 from econode.folders.consent import Consent
 from econode.schemas.commands import CommandBid
 from tests.features.exec.installed_projects import write_files

@@ -12,10 +12,10 @@ from contextlib import closing
 import pytest
 import zstandard
 
-from econode.exec.docker_line import refuse_docker_run
-from econode.exec.environment import Environment
-from econode.exec.imaging import ImagePacker
-from econode.exec.options import Options
+from econode.exec.describe.docker_line import refuse_docker_run
+from econode.exec.describe.options import Options
+from econode.exec.pack.environment import Environment
+from econode.exec.pack.image import ImagePacker
 from econode.folders.consent import Consent
 from econode.folders.scanning import scan_project
 from econode.folders.scope import Extra, ExtraKind, Scope

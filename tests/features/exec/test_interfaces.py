@@ -10,12 +10,12 @@ import pytest
 
 from econode import commands
 from econode.exec import routes
-from econode.exec.doors import Door, rename_options
+from econode.exec.describe.interfaces import Door, rename_options
 from econode.formats.commands.manifest import split_keys
 from econode.formats.commands.messages import LOG_HEAD
 from econode.gateways.mcp_command_results import KEPT_CHARS_MAX, Transcript
-from node.features.pooling.exec.archives import UploadedFolder
-from node.features.pooling.exec.results import decode_log
+from node.features.pooling.exec.http.archives import UploadedFolder
+from node.features.pooling.exec.http.outputs import decode_log
 from node.problem import Problem
 from node.routes.table import find_route
 from tests.containers.images import make_layer

@@ -23,7 +23,7 @@ from econode import async_commands, commands
 from econode.formats.commands.messages import Done, Forget
 from econode.formats.commands.queue_messages import Follow, Following
 from econode.machine.package_index import find_uv
-from node.features.pooling.exec.commands.running import open_link
+from node.features.pooling.exec.commands.connection import open_link
 from node.home.folder import Home
 from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401

@@ -138,7 +138,7 @@ NAME_REQUESTS = """
 import sys
 from node import cli
 from econode.exec.link import Link, messages
-from econode.exec.auction import Auction
+from econode.exec.place.auction import Auction
 send, list_bids = Link.send, Auction.list_bids
 def name_request(link, seller, data, terms=b""):
     print("order" if terms else messages.decode(data, dict)["type"])

@@ -8,7 +8,7 @@ import pytest
 from node import cli
 from node.commands import tree
 from node.commands.group import QuickVerb
-from node.features.pooling.exec.commands import running
+from node.features.pooling.exec.commands import connection
 from node.machine.installation import make_command
 
 
@@ -33,7 +33,7 @@ def test_an_unquoted_name_with_its_short_id_is_not_taken_for_the_program(tmp_pat
     ],
 )
 def test_the_quick_start_reads_a_line_as_the_whole_tree_does(line, monkeypatch, capsys):
-    monkeypatch.setattr(running, "execute", lambda options, home, _: print(options, home))
+    monkeypatch.setattr(connection, "execute", lambda options, home, _: print(options, home))
     quick = cli.run(["exec", *line.split()]), capsys.readouterr()
     monkeypatch.setattr(cli, "choose_branch", tree.choose_branch)
     monkeypatch.delattr(QuickVerb, "__init__")

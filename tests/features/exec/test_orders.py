@@ -15,9 +15,9 @@ from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.containers.cards import Card, Cards, CardState
 from node.containers.spec import Grants
-from node.features.pooling.exec import rights
-from node.features.pooling.exec.running import CommandRunner
-from node.features.pooling.exec.ware import CommandSales
+from node.features.pooling.exec.seller import rights
+from node.features.pooling.exec.seller.execution import CommandRunner
+from node.features.pooling.exec.seller.ware import CommandSales
 from node.home.config_sharing import Sharing
 from node.machine.gpus import ASSIGNED_GPUS
 from node.work.admission import Admission

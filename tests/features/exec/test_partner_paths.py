@@ -7,12 +7,12 @@ import pytest
 
 from econode.commands import CompletedCommand, complete
 from econode.errors import CommandFailed
+from econode.exec.checks.comparison import Comparer
+from econode.exec.deliver.reporter import choose_exit_code, has_failed
 from econode.exec.display import Display
-from econode.exec.paths import PathNames
-from econode.exec.reporting import choose_exit_code, has_failed
-from econode.exec.summarizing import perform
+from econode.exec.path_names import PathNames
+from econode.exec.session import perform
 from econode.exec.summary import Summary
-from econode.exec.verifying.results import Comparer
 from econode.folders.accepting import Acceptance
 from econode.folders.project import Project
 from econode.problem import Problem

@@ -8,8 +8,8 @@ import zipfile
 import pytest
 
 from econode.errors import Error
-from econode.exec.dependencies import add_caches
-from econode.exec.environment import Environment
+from econode.exec.pack.dependencies import add_caches
+from econode.exec.pack.environment import Environment
 from econode.machine.package_index import find_uv
 from econode.project.wheelhouse import make_wheels
 from tests.features.exec.installed_projects import write_files

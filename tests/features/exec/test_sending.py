@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.exec.environment import Environment, EnvironmentPacker
-from econode.exec.including import read_time_zone
+from econode.exec.pack.environment import Environment, EnvironmentPacker
+from econode.exec.pack.includes import read_time_zone
 from econode.folders.baseline import note_abandoned, note_unfetched
 from econode.folders.scanning import scan_project
 from econode.folders.scope import Scope
@@ -166,7 +166,7 @@ def test_dvc_gets_a_repository_without_any_history(tmp_path):
 def test_the_systems_zone_is_found_without_a_variable(tmp_path, monkeypatch):
     shell(tmp_path, "ln -s /usr/share/zoneinfo/Asia/Tokyo link; cp link copy")
     for name, zone in (("link", "Asia/Tokyo"), ("copy", "JST-9")):
-        target = "econode.exec.including._LOCAL_ZONE"
+        target = "econode.exec.pack.includes._LOCAL_ZONE"
         monkeypatch.setattr(target, str(tmp_path / name))
         assert read_time_zone(None) == (zone, "JST-9")
     assert read_time_zone("XYZ-3") == ("XYZ-3", "")

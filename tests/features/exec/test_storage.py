@@ -14,8 +14,8 @@ from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import CHUNK_BYTES_MAX, Entry, Kind, encode_manifest
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.states import RunState
-from node.features.pooling.exec import storage
-from node.features.pooling.exec.caches import HomeCaches
+from node.features.pooling.exec.seller import storage
+from node.features.pooling.exec.seller.caches import HomeCaches
 from node.features.pooling.runs.hosted import BuyerRuns, HostedRun
 from node.features.pooling.runs.records import RunRecord
 from node.features.pooling.runs.selling import Sales

@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from devnet.sim.queues import sweeps as simulation
-from econode.exec.packing import ProjectPacker
+from econode.exec.pack.packer import ProjectPacker
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent
@@ -24,12 +24,13 @@ from econode.folders.scope import Extra, ExtraKind
 from econode.folders.shipment import pack
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import Pause, Tally
+from econode.formats.commands.sweep_rules import deal
+from node.features.pooling.exec.buyer.shepherd import Shepherd
+from node.features.pooling.exec.buyer.sweeps import Sweeps
 from node.features.pooling.exec.commands.own_processes import supervise
-from node.features.pooling.exec.shepherd import Shepherd
-from node.features.pooling.exec.sweeps import Sweeps
 from protocols.runs.pausing import FAULTS_MAX, Brake
 from protocols.runs.placing import Placement, View
-from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord, deal
+from protocols.runs.sweeps import FORGOTTEN, Array, SweepRecord
 
 FULL_DISK = Outcome(failure="its disk is full", has_begun=False)
 LOST = Outcome(failure="its node has stopped", is_lost=True)

@@ -9,7 +9,7 @@ import threading
 import pytest
 
 from econode.exec.link import Seller
-from econode.exec.system.sending import Supplier
+from econode.exec.pack.system_supply import Supplier
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Kind
 from econode.formats.commands.messages import Done
@@ -107,7 +107,7 @@ def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
     shutil.rmtree(root / "usr/lib/folder")
     (root / "usr/lib/folder").symlink_to(root / "home/ann")
     seller = GreedySeller(parts)
-    monkeypatch.setattr("econode.exec.system.sending.replace", lambda seller, **_: seller)
+    monkeypatch.setattr("econode.exec.pack.system_supply.replace", lambda seller, **_: seller)
     stop = Supplier(seller, parts, None).start()
     listed = sum(bool(entry.recipe) for part in parts for entry in part.entries)
     wait_until(

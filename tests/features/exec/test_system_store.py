@@ -10,7 +10,7 @@ from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
 from econode.formats.commands.system_messages import BLOCK_BYTES, Block, ListedFile, SystemPart
 from identity.errors import InvalidSchema
-from node.features.pooling.exec.lazy_files import LazyFiles, LazyPart, Wants
+from node.features.pooling.exec.seller.lazy_files import LazyFiles, LazyPart, Wants
 from node.systems.store import SystemStore
 from tests.waiting import until
 
@@ -165,7 +165,7 @@ async def test_a_file_is_asked_for_again_until_it_has_come(shop, nursery, monkey
 
     files = LazyFiles(run, [LazyPart(listing, b"/opt/a")], shop.store, wants, make_room, announce)
     for name in ("_ASK_AGAIN_SECONDS", "_NOTICE_SECONDS"):
-        monkeypatch.setattr(f"node.features.pooling.exec.lazy_files.{name}", 0.01)
+        monkeypatch.setattr(f"node.features.pooling.exec.seller.lazy_files.{name}", 0.01)
     files._note_miss(0, 0)
     nursery.start_soon(files.watch)
     await until(lambda: len(asked) > 2)

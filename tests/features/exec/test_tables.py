@@ -8,7 +8,7 @@ from contextlib import suppress
 
 import pytest
 
-from node.features.pooling.exec.commands.inputs import fill_placeholders, list_hints, read_inputs
+from econode.exec.sweeps.inputs import fill_placeholders, list_hints, read_inputs
 from node.problem import Problem
 
 HOSTILE = "a  b'\"$(touch x)`touch x`;*{}{1}{v}\n\\.gz"

@@ -7,8 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from econode.exec.sweeps.inputs import fill_placeholders, read_inputs
 from econode.text.terminal import TerminalFilter
-from node.features.pooling.exec.commands.inputs import fill_placeholders, read_inputs
 from node.problem import Problem
 
 NASTY = "a  b'\"$(touch x)`touch x`;*{}\n\\.gz"

@@ -11,10 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from econode.exec.asking import Question
-from econode.exec.failure_hints import FailureHints
-from econode.exec.proposing import propose_named
-from econode.exec.reporting import Reporter
+from econode.exec.deliver.failure_hints import FailureHints
+from econode.exec.deliver.reporter import Reporter
+from econode.exec.describe.proposals import propose_named
+from econode.exec.pack.question import Question
 from econode.exec.summary import Summary
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import GitView, load_baseline

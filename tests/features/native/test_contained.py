@@ -16,7 +16,7 @@ import trio
 
 from devnet.live_files import find_paths
 from node.containers.spec import Grants, Mount
-from node.features.pooling.exec.function_sandbox import FunctionContainers
+from node.features.pooling.exec.seller.function_sandbox import FunctionContainers
 from node.work.runners.native import find_native
 from tests.containers.running import require_containers
 from tests.features.native.seller import needs_landlock, selling

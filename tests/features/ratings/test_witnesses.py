@@ -10,13 +10,13 @@ from crdt.direct_reputation import HALF_LIFE_MS, Verdict, WorkTally, judge_selle
 from crdt.reputation import PPM
 from devnet.sim.queues import liars
 from devnet.sim.queues import sweeps as simulation
-from econode.exec.award import Demand, Offer, compute_score
+from econode.exec.place.award import Demand, Offer, compute_score
+from econode.exec.sweeps.detached import Detacher
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import Tally
 from identity.schema import U63_MAX
-from node.features.pooling.exec.commands.detaching import Detacher
-from node.features.pooling.exec.shepherd import Shepherd
-from node.features.pooling.exec.sweeps import _deal_again
+from node.features.pooling.exec.buyer.shepherd import Shepherd
+from node.features.pooling.exec.buyer.sweeps import _deal_again
 from protocols.runs.placing import DISTRUSTED, FULL_TRUST, Placement, View, compute_trust
 from protocols.runs.sweeps import HOME, Array, SweepRecord
 from tests.features.exec.test_sweeps import Two

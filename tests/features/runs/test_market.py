@@ -6,14 +6,14 @@ import pytest
 
 from crdt.facts.resources import Amounts
 from devnet.sim.queues.market import Rules, World
-from econode.exec import award
-from econode.exec.award import Demand, Offer
+from econode.exec.place import award
+from econode.exec.place.award import Demand, Offer
 from econode.formats.commands.messages import WARE, Outcome
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobOrder
 from node.agents.offers import Offers
 from node.features.calls.calls.buyer import Buyer
-from node.features.pooling.exec.experience import Experience
+from node.features.pooling.exec.buyer.experience import Experience
 from node.features.pooling.runs.pricing import Pricing
 from node.features.tasks.jobs.service import Jobs
 from node.home.config_sharing import Sharing

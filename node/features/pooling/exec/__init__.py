@@ -1,7 +1,7 @@
 """Runs unmodified programs at a partner: `econode exec`.
 
-The command (`commands/`) reads and writes the project's files. Its node finds sellers, buys the
-run, and passes the command's requests on (`bids`, `buying`, `channel`). The seller answers them
-(`serving`, `storage`), hands the order to the feature `runs` (`ware`), and executes the program in
-a container when its turn has come (`running`).
+The command line (`commands/`) calls `econode.exec`, which reads and writes the project's files.
+Its node (`buyer/`) finds sellers, buys the run, and passes the command's requests through the
+`channel`. The `seller/` answers them, and runs the program in a container. `http/` starts commands
+for callers that upload their files.
 """

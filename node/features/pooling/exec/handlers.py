@@ -12,18 +12,18 @@ from node.api.bodies import answer, parse
 from node.api.checks import Prefix
 from node.api.handlers.base import Handlers, handles
 from node.features.pooling.exec import routes
-from node.features.pooling.exec.bids import Bids, Wish
-from node.features.pooling.exec.buying import CommandPurchases
-from node.features.pooling.exec.chains import Chains
-from node.features.pooling.exec.inspecting import Inspector
-from node.features.pooling.exec.moving import Mover
-from node.features.pooling.exec.ordering import CommandOrders
-from node.features.pooling.exec.queues import QueueViews
-from node.features.pooling.exec.results import CommandResults
+from node.features.pooling.exec.buyer.bids import Bids, Wish
+from node.features.pooling.exec.buyer.chains import Chains
+from node.features.pooling.exec.buyer.inspector import Inspector
+from node.features.pooling.exec.buyer.mover import Mover
+from node.features.pooling.exec.buyer.purchases import CommandPurchases
+from node.features.pooling.exec.buyer.queues import QueueViews
+from node.features.pooling.exec.buyer.sweeps import Sweeps
+from node.features.pooling.exec.buyer.verdicts import CommandVerdicts
+from node.features.pooling.exec.http.outputs import CommandResults
+from node.features.pooling.exec.http.uploaded_commands import CommandOrders
+from node.features.pooling.exec.http.uploaded_steps import CommandSteps
 from node.features.pooling.exec.schemas import CommandOrder, StepOrder
-from node.features.pooling.exec.step_orders import CommandSteps
-from node.features.pooling.exec.sweeps import Sweeps
-from node.features.pooling.exec.verdicts import CommandVerdicts
 from node.features.tasks.jobs.service import Jobs
 from node.routes.route import BYTES
 from node.schemas.peer_ids import read_peer_id

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import Needs
 from crdt.reputation import PPM
-from econode.exec import award
+from econode.exec.place import award
 from econode.runtime.function_call import CAPABILITY
 from identity.keys import compute_peer_id
 from node.features.calls.calls.buyer import Buyer

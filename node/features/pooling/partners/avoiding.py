@@ -1,7 +1,7 @@
 """Stops dealing the inputs of sweeps under way to a seller that the owner has begun to avoid."""
 
 from node.features.calls.calls.buyer import Buyer
-from node.features.pooling.exec.sweeps import Sweeps
+from node.features.pooling.exec.buyer.sweeps import Sweeps
 from node.place import NodeContext
 from node.services.avoided import AvoidanceListener
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Sequence
 
-from econode.exec import award
-from econode.exec.auction import make_offer
+from econode.exec.place import award
+from econode.exec.place.auction import make_offer
 from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name
 from protocols.calls.routing import FIRST_BYTE_US_FLOOR, SellerRecord

@@ -15,7 +15,7 @@ from econode.schemas.commands import CommandBid
 from identity.keys import compute_peer_id
 from node.features.calls.calls.market import UNREACHED, replace_unprintable
 from node.features.calls.calls.search import AwardListener, Search
-from node.features.pooling.exec.bids import Bids
+from node.features.pooling.exec.buyer.bids import Bids
 from node.features.pooling.partners import award_reasons as reasons
 from node.features.pooling.partners.history_file import HistoryFile
 from node.features.pooling.partners.schemas import Award, AwardBid, Awards

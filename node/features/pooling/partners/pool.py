@@ -12,8 +12,8 @@ from node.features.calls.calls.market import replace_unprintable
 from node.features.calls.listings.service import Listings
 from node.features.joining.names.service import Naming
 from node.features.models.models.shelf import Shelf
-from node.features.pooling.exec.bids import TOO_OLD, Bids
-from node.features.pooling.exec.ware import CommandSales
+from node.features.pooling.exec.buyer.bids import TOO_OLD, Bids
+from node.features.pooling.exec.seller.ware import CommandSales
 from node.features.pooling.partners.loads import CommandQuotes, Loads
 from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.features.pooling.partners.service import Partners

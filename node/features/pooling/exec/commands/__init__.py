@@ -230,8 +230,8 @@ def _exec(
       econode exec --each '*.csv' -- gzip -k {}
       econode exec --detach --after 3f9a -- python report.py
     """
-    from econode.exec import options
-    from node.features.pooling.exec.commands import parsing, running
+    from econode.exec.describe import options
+    from node.features.pooling.exec.commands import connection, typed_options
 
     if forget and (command or each is not None or dry_run):
         raise typer.BadParameter("--forget runs nothing: give no command, --each or --dry-run")
@@ -266,14 +266,14 @@ def _exec(
         argv=command or [],
         on=on,
         cores=cores,
-        memory_bytes=parsing.parse_memory(memory),
-        variables=parsing.parse_variables(env or []),
+        memory_bytes=typed_options.parse_memory(memory),
+        variables=typed_options.parse_variables(env or []),
         gpus=gpus,
-        time_limit_s=parsing.parse_time(time),
+        time_limit_s=typed_options.parse_time(time),
         may_retry=retry,
         is_checked=check,
         has_terminal=tty,
-        ports=parsing.parse_ports(ports or []),
+        ports=typed_options.parse_ports(ports or []),
         bid=urgent or options.Options.bid,
         budget=budget,
         paths=options.list_paths(root, include or [], outputs or []),
@@ -294,8 +294,8 @@ def _exec(
     if dry_run:
         from node.features.pooling.exec.commands.dry_run import print_dry_run
 
-        return print_dry_run(parsed, parsing.read_consent(parsed))
-    return running.perform(partial(running.execute, parsed, home), as_json)
+        return print_dry_run(parsed, typed_options.read_consent(parsed))
+    return connection.perform(partial(connection.execute, parsed, home), as_json)
 
 
 def _find_last_job(home: HomeOption) -> str:
@@ -328,14 +328,16 @@ def _logs(
       econode job logs 3f9a --follow
       econode job logs 3f9a --failed
     """
-    from econode.exec import returning
-    from node.features.pooling.exec.commands.parsing import parse_ports
-    from node.features.pooling.exec.commands.running import open_link
+    from econode.exec.deliver import earlier_job
+    from node.features.pooling.exec.commands.connection import open_link
+    from node.features.pooling.exec.commands.typed_options import parse_ports
 
     pairs = parse_ports(ports or [])
     with open_link(home) as link:
         prefix = job or _find_last_job(home)
-        return returning.show_log(link, prefix, follow or bool(pairs), pairs, inputs or (), failed)
+        return earlier_job.show_log(
+            link, prefix, follow or bool(pairs), pairs, inputs or (), failed
+        )
 
 
 def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) -> int:
@@ -349,11 +351,11 @@ def _shell(job: JobArgument, command: _Command = None, home: HomeOption = None) 
       econode job shell 3f9a
       econode job shell 3f9a -- top
     """
-    from econode.exec import returning
-    from node.features.pooling.exec.commands.running import open_link
+    from econode.exec.deliver import earlier_job
+    from node.features.pooling.exec.commands.connection import open_link
 
     with open_link(home) as link:
-        return returning.open_shell(link, job, command or [])
+        return earlier_job.open_shell(link, job, command or [])
 
 
 def _wait(
@@ -374,11 +376,11 @@ def _wait(
     Example:
       econode job wait 3f9a 62ee
     """
-    from econode.exec import waiting
-    from node.features.pooling.exec.commands.running import open_link
+    from econode.exec.deliver import job_end
+    from node.features.pooling.exec.commands.connection import open_link
 
     with open_link(home) as link:
-        return waiting.wait(link, jobs or [_find_last_job(home)])
+        return job_end.wait(link, jobs or [_find_last_job(home)])
 
 
 def _fetch(
@@ -412,15 +414,15 @@ def _fetch(
       econode job fetch 3f9a --accept checkpoints
       econode job fetch --all
     """
-    from econode.exec import returning
+    from econode.exec.deliver import earlier_job
     from econode.exec.display import Display
-    from node.features.pooling.exec.commands.running import open_link, perform
+    from node.features.pooling.exec.commands.connection import open_link, perform
 
     if every and (job or accept or as_json):
         raise typer.BadParameter("--all takes no ID, --accept or --json: name each job by itself")
     if every:
         with open_link(home) as link:
-            return returning.fetch_all(link)
+            return earlier_job.fetch_all(link)
     if job is None:
         raise typer.BadParameter("expected a job's ID, or --all")
     if paths and not accept:
@@ -428,7 +430,7 @@ def _fetch(
 
     def fetch(display: Display | None = None) -> int:
         with open_link(home, display) as link:
-            return returning.fetch(link, job, accept, paths or [])
+            return earlier_job.fetch(link, job, accept, paths or [])
 
     return perform(fetch, as_json) if as_json else fetch()
 
@@ -443,11 +445,11 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
     Example:
       econode job undo 3f9a
     """
-    from econode.exec import returning
-    from node.features.pooling.exec.commands.running import open_link
+    from econode.exec.deliver import earlier_job
+    from node.features.pooling.exec.commands.connection import open_link
 
     with open_link(home) as link:
-        return returning.undo(link, job)
+        return earlier_job.undo(link, job)
 
 
 def register_exec(root: typer.Typer) -> None:

@@ -7,12 +7,12 @@ from functools import partial
 
 import typer
 
-from econode.exec.asking import describe_files
-from econode.exec.dependencies import list_runner_folders
+from econode.exec.describe.options import Options
+from econode.exec.describe.proposals import propose_named
 from econode.exec.display import Display
-from econode.exec.options import Options
-from econode.exec.paths import PathNames
-from econode.exec.proposing import propose_named
+from econode.exec.pack.dependencies import list_runner_folders
+from econode.exec.pack.question import describe_files
+from econode.exec.path_names import PathNames
 from econode.folders.consent import Consent
 from econode.folders.project import Project
 from econode.folders.surveying import preview_project
@@ -42,7 +42,7 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     if options.image:
         lines.append(f"asks   the image {options.image}: it needs your yes, or --yes")
     elif options.system is not False and sys.platform == "linux":
-        from econode.exec.system.previewing import preview_system
+        from econode.exec.pack.system_preview import preview_system
 
         lines += preview_system(options, consent, Display(partial(typer.echo, err=True)))
     files = sum(entry.kind is Kind.FILE for entry in entries.values())

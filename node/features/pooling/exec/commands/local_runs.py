@@ -11,8 +11,10 @@ from contextlib import ExitStack, closing, suppress
 
 from econode.environments.choosing import choose
 from econode.exec import transfer
-from econode.exec.including import list_cache_variables
-from econode.exec.resuming import Item
+from econode.exec.pack.includes import list_cache_variables
+from econode.exec.sweeps.attendance import Attendance, Output, Place
+from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.sweep import Sweep
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
 from econode.folders.project import FileChanged
@@ -20,10 +22,8 @@ from econode.formats.commands.manifest import Entry
 from econode.formats.commands.messages import STDERR, STDOUT, Outcome
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.schemas.sweeps import SweepRun
-from node.features.pooling.exec.commands.attending import Attendance, Output, Place
 from node.features.pooling.exec.commands.own_processes import supervise
 from node.features.pooling.exec.commands.private_copies import PrivateCopy, Snapshot, has_bubblewrap
-from node.features.pooling.exec.commands.sweep import Sweep
 
 _STOP_SECONDS = 5.0
 _INHERITED_VARIABLES = (

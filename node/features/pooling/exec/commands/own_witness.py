@@ -18,10 +18,10 @@ from pathlib import Path
 import trio
 
 from econode.environments.choosing import choose
-from econode.exec import including
+from econode.exec.checks.comparison import Result
+from econode.exec.checks.witnesses import SharedInput, Task, make_output
 from econode.exec.launch import Launch
-from econode.exec.verifying.results import Result
-from econode.exec.verifying.witnesses import SharedInput, Task, make_output
+from econode.exec.pack import includes
 from econode.folders.chunking import batch_keys
 from econode.folders.delivery import Delivery
 from econode.folders.placing import UMASK, Report
@@ -132,7 +132,7 @@ class OwnWitness:
         shipment = self._launch.packer.shipment
         options = self._launch.options
         mounts = [Mount(Path(prefix), prefix) for prefix in self._prefixes]
-        for path, target in including.list_mounts(shipment):
+        for path, target in includes.list_mounts(shipment):
             there = os.fsdecode(target)
             there = HOME + there[1:] if there.startswith("~/") else there
             source = Path(os.fsdecode(b"/" + path))
@@ -152,8 +152,8 @@ class OwnWitness:
             )
             mounts += [Mount(Path(top), y) for top, y in pairs if not is_within(y, *taken)]
         variables["PATH"] = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), variables["PATH"]])
-        zone, _ = including.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
-        variables |= including.list_cache_variables(shipment) | dict(self._task.variables)
+        zone, _ = includes.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
+        variables |= includes.list_cache_variables(shipment) | dict(self._task.variables)
         limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(
             argv=self._task.argv,

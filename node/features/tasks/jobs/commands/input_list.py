@@ -7,7 +7,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from econode.exec.sweep_notes import NotedInput, load_failures, load_notes
+from econode.exec.sweeps.notes import NotedInput, load_failures, load_notes
 from econode.folders.history import History, locate_history
 from econode.schemas.sweeps import InputShown
 from econode.text.quantities import render_duration

@@ -1,0 +1,1 @@
+"""Starts a job from the files that another has left: `--after`."""

@@ -1,0 +1,277 @@
+"""The command's part of `--after`: it tells the node what a job follows, and ends a chain's pause.
+
+A pause ends by a *restart*: the follower gets a new snapshot of the project, which has the
+delivered files of its predecessors. That happens after their fetch, and when one of them is
+resumed.
+"""
+
+import shlex
+from collections.abc import Collection
+from dataclasses import replace
+
+import msgspec
+
+from econode.exec import routes, transfer
+from econode.exec.display import shorten
+from econode.exec.link import Link
+from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
+from econode.exec.sweeps.notes import load_notes
+from econode.folders import inheriting
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import load_baseline, load_terms
+from econode.folders.consent import read_sellers
+from econode.folders.inheriting import ChainNotes, load_chain, load_start
+from econode.folders.project import Project
+from econode.folders.shipment import Shipment, pack
+from econode.folders.travelling import record_facts
+from econode.formats.commands.manifest import Entry, Kind, describe_version
+from econode.formats.commands.queue_messages import EDITED_MAX, PREDECESSORS_MAX
+from econode.problem import Problem
+from econode.project.policy import Hold
+from econode.schemas.jobs import JobShown
+from econode.schemas.starts import ChainPlan, StartPlan
+
+
+class Chain:
+    """The jobs that a new job will follow. Methods raise Problem or OSError.
+
+    It has no `predecessors` if all their files are at home already.
+    """
+
+    _plan: ChainPlan
+
+    def __init__(self, link: Link, project: Project, last: JobShown) -> None:
+        self._link = link
+        self._project = project
+        history = project.history
+        job = shorten(last.id)
+        absorbed = []
+        while successor := inheriting.find_successor(history, job):
+            absorbed.append(job)
+            job = successor
+        earlier = load_chain(history, job)
+        jobs = [*(earlier.predecessors if earlier else ()), job]
+        self.predecessors = [x for x in jobs if not self._is_at_home(x)]
+        self._absorbed = [*(earlier.absorbed if earlier else ()), *absorbed]
+        if len(self.predecessors) > PREDECESSORS_MAX:
+            detail = f"expected at most {PREDECESSORS_MAX:,} unfetched jobs in a chain"
+            raise Problem("invalid-request", detail, where="--after", remedy="fetch the first ones")
+        for each in self.predecessors:
+            _check_followable(link.call(routes.SHOW, prefix=each))
+
+    def _is_at_home(self, job: str) -> bool:
+        if not _is_absorbable(self._link, self._project, job):
+            return False
+        is_detached = self._link.call(routes.SHOW, prefix=job).detached
+        return not (is_detached and Acceptance(self._project, job).list_held())
+
+    def find_seller(self) -> str:
+        """The one seller of all predecessors; empty if they have several."""
+        sellers = {peer for job in self.predecessors for peer in _list_sellers(self._link, job)}
+        return sellers.pop() if len(sellers) == 1 else ""
+
+    def prepare(self, shipment: Shipment) -> None:
+        """Record the chain, and make its plan. Call this before the job is bought."""
+        if shipment.project.folder != self._project.folder:
+            detail = f"that job has the root {self._project.folder}, and this one another"
+            raise Problem("invalid-request", detail, where="--after", remedy="give it by --root")
+        notes = ChainNotes(shipment.scope, self.predecessors, self._absorbed)
+        notes.save(self._project.history, shorten(self._link.job))
+        self._plan = _make_plan(self._link, shipment, notes)
+
+    def announce(self) -> bool:
+        """Give the node the plan of the bought job. Returns whether this machine may be off."""
+        link = self._link
+        needs_node = link.call(routes.PLAN_START, StartPlan(self._plan), prefix=link.job).needs_node
+        line = f"it starts when job {self.predecessors[-1]} has succeeded, from the files it leaves"
+        if needs_node:
+            line += "; they go from one partner to another, which needs your node to be on then"
+        link.display.print_status(line)
+        if (job := link.call(routes.SHOW, prefix=link.job)).chain == "paused":
+            link.display.print_status(f"it is paused: {job.waits}")
+        return not needs_node
+
+
+def _check_followable(job: JobShown) -> None:
+    short_id = shorten(job.id)
+    if not job.detached:
+        detail = f"job {short_id} is not detached, and has not succeeded"
+        raise Problem("invalid-request", detail, where="--after", remedy="wait for its end")
+    if job.command and job.state in ("failed", "cancelled"):
+        detail = f"job {short_id} has not succeeded: {job.reason or 'it was cancelled'}"
+        raise Problem("invalid-request", detail, where="--after", remedy="run it again first")
+
+
+def _is_absorbable(link: Link, project: Project, job: str) -> bool:
+    """Whether a job has succeeded, and all its files are delivered or held."""
+    shown = link.call(routes.SHOW, prefix=job)
+    is_delivered = not shown.detached or load_baseline(project.history, job).is_delivered
+    return shown.state == "done" and is_delivered
+
+
+def _list_sellers(link: Link, job: str) -> list[str]:
+    if command := link.call(routes.SHOW, prefix=job).command:
+        return [command.seller]
+    return [part.seller for part in link.call(routes.SWEEP, prefix=job).parts]
+
+
+def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
+    project = shipment.project
+    edited = _list_edited(shipment, notes.predecessors)
+    if len(edited) > EDITED_MAX:
+        detail = (
+            f"{len(edited):,} paths have changed here since job {notes.predecessors[0]} was sent"
+        )
+        remedy = f"at most {EDITED_MAX:,} may; wait for that job, and fetch it first"
+        raise Problem("invalid-request", detail, where="--after", remedy=remedy)
+    return ChainPlan(
+        tuple(link.call(routes.SHOW, prefix=job).id for job in notes.predecessors),
+        tuple(edited.items()),
+        msgspec.msgpack.encode(record_facts(shipment, read_sellers(project.history))),
+        obstacle=_find_obstacle(shipment, notes.absorbed),
+    )
+
+
+def _find_obstacle(shipment: Shipment, absorbed: Collection[str]) -> str:
+    """Name a held file of these jobs that the follower would lack; empty if there is none."""
+    project = shipment.project
+    for job in absorbed:
+        is_resumed = inheriting.find_successor(project.history, job)
+        for held in Acceptance(project, job).list_held():
+            is_clash = held.reason is Hold.CHANGED
+            # A clash fails its input, so the job that resumes it brings a newer version.
+            if held.entry.path in shipment.baseline.overlay or (is_clash and is_resumed):
+                continue
+            name = held.entry.path.decode(errors="replace")[-200:]
+            accept = f"--accept {shlex.quote(name)}" if is_clash else "--accept"
+            return (
+                f"{name} of job {job} is held; it goes on after `econode job fetch {job} {accept}`,"
+                " or after a fetch once you have deleted the held files"
+            )
+    return ""
+
+
+def _list_edited(shipment: Shipment, predecessors: Collection[str]) -> dict[bytes, bytes]:
+    """The present version of each path that differs from what a predecessor has found or left."""
+    project = shipment.project
+    edited = {}
+    for job in predecessors:
+        start, _ = load_start(project, job)
+        left = inheriting.read_left(project.history, job)
+        paths = start.sent.keys() | shipment.scan.entries.keys()
+        if start.is_delivered:  # its start is forgotten, but the files that have arrived are known
+            paths = left.keys() - {x.entry.path for x in Acceptance(project, job).list_held()}
+        for path in paths:
+            absent = Entry(path, Kind.DELETED)
+            version = describe_version(shipment.scan.entries.get(path, absent))
+            known = [] if start.is_delivered else [start.sent.get(path, absent)]
+            known += [left[path]] if path in left else []
+            is_sent = not shipment.baseline.terms.is_withheld(path)
+            if is_sent and version not in map(describe_version, known):
+                edited[path] = version
+    return edited
+
+
+# --- ending a pause -------------------------------------------------------------------------------
+
+
+def continue_followers(link: Link, project: Project, job: str) -> None:
+    """After a fetch, restart the paused followers of a job. Raises Problem or OSError."""
+    for follower, notes in _list_unbegun(link, project, job):
+        is_paused = follower.chain == "paused"
+        absorbable = [x for x in notes.predecessors if _is_absorbable(link, project, x)]
+        # A follower's follower is paused by nothing yet, but would meet the same held files.
+        awaits_other = absorbable != notes.predecessors
+        is_concerned = job in (*absorbable, *notes.absorbed)
+        if is_concerned and (is_paused or (awaits_other and _has_paused(link, notes))):
+            _restart(link, project, follower, notes)
+
+
+def _has_paused(link: Link, notes: ChainNotes) -> bool:
+    return any(link.call(routes.SHOW, prefix=job).chain == "paused" for job in notes.predecessors)
+
+
+def pass_followers(link: Link, project: Project, job: str, successor: str) -> None:
+    """Let the followers of a job follow the one that resumes it. Raises Problem or OSError."""
+    inheriting.note_resumed(project.history, job, successor)
+    for follower, notes in _list_unbegun(link, project, job):
+        if job in notes.predecessors:
+            notes.predecessors[notes.predecessors.index(job)] = successor
+            notes.absorbed.append(job)
+            _restart(link, project, follower, notes)
+
+
+def _list_unbegun(link: Link, project: Project, job: str) -> list[tuple[JobShown, ChainNotes]]:
+    """The followers that still wait, the last first, so that none begins before its restart."""
+    followers = []
+    for short_id in inheriting.list_followers(project.history, job):
+        try:
+            follower = link.call(routes.SHOW, prefix=short_id)
+        except Problem as problem:
+            if problem.type == "not-found":
+                continue
+            raise
+        if follower.chain and (notes := load_chain(project.history, short_id)):
+            followers.append((follower, notes))
+    return sorted(followers, key=lambda pair: -len(pair[1].predecessors))
+
+
+def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes) -> None:
+    history = project.history
+    short_id = shorten(follower.id)
+    absorbed = [job for job in notes.predecessors if _is_absorbable(link, project, job)]
+    notes.predecessors = [job for job in notes.predecessors if job not in absorbed]
+    notes.absorbed += absorbed
+    sellers = _list_sellers(link, short_id)
+    only_seller = sellers[0] if len(sellers) == 1 else None
+    terms = load_terms(history, short_id)
+    shipment = pack(
+        project, notes.scope, only_seller, terms.may_replace_data, git_view=terms.git_view
+    )
+    common = dict(shipment.entries)
+    baseline = shipment.baseline
+    sweep = None if follower.command else load_notes(history, short_id)
+    if sweep and sweep.common is not None:  # each input keeps the files that it was sent with
+        own = {path for each in sweep.inputs for path in each.own} - set(sweep.common)
+        common = {path: x for path, x in common.items() if path not in own or x.kind is Kind.FOLDER}
+        before = load_baseline(history, short_id).sent
+        baseline = replace(
+            baseline, sent={**baseline.sent, **{x: before[x] for x in own & before.keys()}}
+        )
+        sweep = msgspec.structs.replace(sweep, common=list(common))
+    plan = _make_plan(link, shipment, notes)
+    if not plan.obstacle:
+        base = _upload(link, follower, sellers, shipment, common.values())
+        plan = msgspec.structs.replace(plan, base=base)
+    link.call(routes.PLAN_START, StartPlan(plan), prefix=follower.id)
+    notes.save(history, short_id)
+    if plan.obstacle:
+        link.display.print_status(f"job {short_id} is paused: {plan.obstacle}")
+        return
+    baseline.save(history, short_id)
+    if sweep:
+        msgspec.structs.replace(sweep, held_sets=dict(baseline.held_sets)).save(history, short_id)
+    left = (path for job in absorbed for path in inheriting.read_left(history, job))
+    if path := next(filter(baseline.terms.is_withheld, left), None):
+        name = path.decode(errors="replace")
+        link.display.print_status(f"job {short_id} lacks {name}, which stays here; see --dry-run")
+    then = f"follows job {notes.predecessors[-1]}" if notes.predecessors else "goes on"
+    link.display.print_status(f"job {short_id} {then}, with the project as it is now")
+
+
+def _upload(
+    link: Link, job: JobShown, sellers: list[str], shipment: Shipment, entries: Collection[Entry]
+) -> bytes:
+    """Send a snapshot to a job's sellers. The inputs of one that misses it go to the others."""
+    recipes = []
+    problems = []
+    for peer in sellers:
+        seller = link.make_seller(peer).with_timeout(CONNECT_TIMEOUT_SECONDS)
+        try:
+            recipes.append(transfer.upload(seller, entries, shipment.open_chunks, link.display))
+        except Problem as problem:
+            problems.append(problem)
+            link.display.print_status(f"job {shorten(job.id)} lacks new files at {problem.detail}")
+    if not recipes:
+        raise problems[0]
+    return recipes[0]

@@ -1,0 +1,157 @@
+"""One run's result, and the list of the parts in which two of them differ."""
+
+import os
+import re
+import shutil
+import stat
+import tempfile
+from collections import Counter
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from econode.exec.checks import texts
+from econode.exec.checks.files import FileDiffer, weigh_bytes
+from econode.exec.checks.part import Comparison, Part
+from econode.folders.baseline import Baseline
+from econode.folders.chunking import write_file
+from econode.folders.delivery import Delivery
+from econode.folders.placing import Report
+from econode.folders.staging import Download
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, split_keys
+from econode.formats.commands.messages import STDOUT, Outcome
+from econode.pool.results.differences import Address
+from econode.problem import Problem
+from econode.project.build_state import find_environments
+from econode.project.filtering import is_version_control
+
+EXIT_CODE: Address = ("exit code",)
+_STANDARD_OUTPUT: Address = ("standard output",)
+_GENERATED = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|[0-9a-f]{8,}|\d+")
+"""Matches what programs put into the names of runs: a UUID, a digest, or a number."""
+
+
+@dataclass(eq=False)
+class Result:
+    """A run that has ended. `output` has the files of its two streams, and `changes` its files.
+
+    `fetch` delivers those. `release` lets its machine delete them.
+    """
+
+    outcome: Outcome
+    output: Mapping[int, Path]
+    changes: list[Entry]
+    download: Download
+    fetch: Callable[[Delivery], Report]
+    release: Callable[[], None]
+
+
+class Unavailable(Exception):
+    """A file of this `result` cannot be had for a comparison."""
+
+    def __init__(self, result: Result, detail: str) -> None:
+        super().__init__(detail)
+        self.result = result
+
+
+class Comparer:
+    """Compares results that began from one `baseline`. Methods raise Unavailable or OSError.
+
+    Only files that differ are downloaded, into `folder`.
+    """
+
+    def __init__(self, baseline: Baseline, folder: Path) -> None:
+        self._baseline = baseline
+        self._folder = folder
+        self._saved: dict[bytes, Path] = {}
+        self._known: dict[tuple[Result, Result], Comparison] = {}
+
+    def compare(self, first: Result, second: Result) -> Comparison:
+        if (first, second) not in self._known:
+            self._known[first, second] = self._compare(first, second)
+        return self._known[first, second]
+
+    def _compare(self, first: Result, second: Result) -> Comparison:
+        found = Comparison()
+        codes = first.outcome.exit_code, second.outcome.exit_code
+        if codes[0] != codes[1]:
+            found.parts[EXIT_CODE] = Part("the exit code", "{} against {}".format(*codes))
+        outputs = first.output[STDOUT], second.output[STDOUT]
+        output = texts.compare("standard output", *outputs)
+        if output is None:
+            self._add_files(found, _STANDARD_OUTPUT, "standard output", *outputs)
+        else:  # also if they are equal, since labels are no data
+            found.parts |= {(*_STANDARD_OUTPUT, *x): part for x, part in output.parts.items()}
+            found.equal_weight += output.equal_weight
+        ours, theirs = self._index(first), self._index(second)
+        for address in sorted(ours.keys() | theirs.keys()):
+            either = ours.get(address) or theirs[address]
+            start = self._baseline.get_start(either.path)
+            our, their = ours.get(address, start), theirs.get(address, start)
+            name = os.fsdecode(either.path)
+            if our.path != their.path:
+                example = f"{os.fsdecode(our.path)!r} against {os.fsdecode(their.path)!r}"
+                is_dated = texts.has_date(our.path) and texts.has_date(their.path)
+                part = Part(f"the name of {name}", example, weight=0, is_incidental=is_dated)
+                found.parts[*address, "name"] = part
+            if (our.mode ^ their.mode) & stat.S_IXUSR and our.kind is their.kind:
+                found.parts[*address, "mode"] = Part(f"the mode of {name}")
+            weight = weigh_bytes(count_bytes(either.recipe))
+            if (our.kind, our.content) == (their.kind, their.content):
+                found.equal_weight += weight if our.recipe else 0
+            elif our.kind is their.kind is Kind.FILE:
+                paths = self._save(first, our), self._save(second, their)
+                self._add_files(found, (*address, "content"), name, *paths)
+            else:
+                found.parts[address] = Part(name, _describe_kinds(our, their), weight)
+        return found
+
+    def _add_files(
+        self, found: Comparison, address: Address, name: str, first: Path, second: Path
+    ) -> None:
+        differ = FileDiffer(name)
+        found.parts |= differ.compare(address, first, second)
+        found.equal_weight += differ.equal_weight
+
+    def _index(self, result: Result) -> dict[tuple[bytes, int], Entry]:
+        """A run's changes by address. New paths correspond in their order, whatever their numbers
+        are, since programs name a run's folder after the time."""
+        counts = Counter[bytes]()
+        entries = {}
+        terms = self._baseline.terms
+        paths = [entry.path for entry in result.changes]
+        rebuilt = find_environments(paths, self._baseline.sent, terms.withheld)
+        for entry in result.changes:
+            path = entry.path
+            if is_version_control(path) or terms.is_dependency(path) or path in rebuilt:
+                continue
+            if self._baseline.get_start(entry.path).kind is Kind.DELETED:
+                pattern = _GENERATED.sub(b"#", entry.path)
+                counts[pattern] += 1
+                entries[pattern, counts[pattern]] = entry
+            else:
+                entries[entry.path, 0] = entry
+        return entries
+
+    def _save(self, result: Result, entry: Entry) -> Path:
+        if entry.content not in self._saved:
+            if (size := count_bytes(entry.content)) > shutil.disk_usage(self._folder).free // 2:
+                detail = f"a file of {size:,} bytes must be compared, and the disk is too full"
+                raise Unavailable(result, detail)
+            path = Path(tempfile.mkdtemp(dir=self._folder), "file")
+            chunks = result.download(split_keys(entry.content))
+            try:
+                write_file(bytes(path), replace(entry, mode=0o600), chunks, None)
+            except Problem as problem:
+                raise Unavailable(result, problem.detail) from None
+            self._saved[entry.content] = path
+        return self._saved[entry.content]
+
+
+def _describe_kinds(our: Entry, their: Entry) -> str:
+    if our.kind is their.kind:
+        return "the link's target differs"
+    words = {Kind.FILE: "a file", Kind.FOLDER: "a folder", Kind.LINK: "a link"}
+    return f"{words.get(our.kind, 'nothing')} against {words.get(their.kind, 'nothing')}"

@@ -1,0 +1,212 @@
+"""Carries out the checks of one job, acts on their verdicts, and puts them into words."""
+
+import os
+import re
+import shutil
+import tempfile
+import threading
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+from econode.exec.checks.comparison import Comparer, Result
+from econode.exec.checks.part import Part
+from econode.exec.checks.recruiter import Recruiter
+from econode.exec.checks.vote import Finding, Variation, Verdict, Vote, Witness
+from econode.exec.checks.witnesses import Runner, Task
+from econode.exec.launch import Launch
+from econode.exec.path_names import PathNames
+from econode.folders.delivery import Delivery
+from econode.folders.held import HeldResults
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.formats.commands.messages import STDOUT
+from econode.machine.cache_folder import find_cache
+from econode.pool.scheduling.records import compute_check_weight
+from econode.project.filtering import RESULTS_FOLDER
+from econode.schemas.commands import CheckReport
+from econode.text.json_text import make_printable
+
+OUTPUT_NAME = b"standard-output.txt"
+_NAMED_PARTS_MAX = 3
+_LISTED_PARTS_MAX = 100
+
+
+@contextmanager
+def open_scratch() -> Iterator[Path]:
+    """A private folder for one check, on the disk of the user's cache: /tmp may be in memory."""
+    parent = find_cache() / "checks"
+    parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    for folder in parent.glob("[0-9]*-*"):
+        try:
+            os.kill(int(folder.name.partition("-")[0]), 0)
+        except (ProcessLookupError, ValueError):  # its command was killed
+            shutil.rmtree(folder, ignore_errors=True)
+        except PermissionError:
+            continue
+    with tempfile.TemporaryDirectory("", f"{os.getpid()}-", parent, True) as name:
+        yield Path(name)
+
+
+class Checks:
+    """The checks of one job. Thread-safe; methods raise Problem or OSError."""
+
+    def __init__(self, launch: Launch, recruiter: Recruiter) -> None:
+        self._launch = launch
+        self._recruiter = recruiter
+        self._variation: Variation = defaultdict(set)
+        self._lock = threading.Lock()
+        self.counts = Counter[Finding]()
+
+    @contextmanager
+    def decide(
+        self, task: Task, runner: Runner, results: dict[Witness, Result | str]
+    ) -> Iterator[Verdict]:
+        """Yield the verdict on these first runs. Afterwards their machines may delete all runs."""
+        made = [result for result in results.values() if isinstance(result, Result)]
+        with_result = {x for x, result in results.items() if isinstance(result, Result)}
+
+        def run_more(witnesses: Sequence[Witness]) -> list[Result | str]:
+            if task.own is None and with_result.issuperset(witnesses):
+                self._launch.display.print_status_once("they differ, so it runs again at each")
+            found = runner.run_all(witnesses)
+            for witness, result in zip(witnesses, found, strict=True):
+                if isinstance(result, Result):
+                    made.append(result)
+                    with_result.add(witness)
+            return found
+
+        def recruit(voting: Sequence[Witness], failed: Sequence[Witness]) -> Witness | str:
+            found = self._recruiter.recruit(task, voting, failed)
+            if task.own is None and not isinstance(found, str):
+                self._launch.display.print_status(f"it also runs at {found.name}")
+            return found
+
+        compare = Comparer(task.baseline, task.folder).compare
+        try:
+            verdict = Vote(compare, run_more, recruit, self._variation).decide(results)
+            self._recruiter.report(_make_report(verdict))
+            self._summarize(verdict)
+            yield verdict
+        finally:
+            for result in made:
+                result.release()
+
+    def deliver(self, task: Task, verdict: Verdict, part: str = "") -> Report:
+        """Deliver the winner's files. Without a winner, hold each version with its output."""
+        if verdict.winner is not None:
+            return self._fetch(task, verdict, verdict.winner, part)
+        report = Report()
+        project = self._launch.packer.shipment.project
+        versions = list(verdict.results)[: 1 if verdict.finding is Finding.UNCHECKED else None]
+        for witness in versions:
+            folder = "-".join(filter(None, (part, _name_folder(verdict, witness))))
+            report.add(self._fetch(task, verdict, witness, folder))
+            run = f"{self._launch.job}/{folder}"
+            output = bytes(verdict.results[witness].output[STDOUT])
+            with project.history.lock_folder():
+                HeldResults(project).put_file(run, OUTPUT_NAME, output, is_inert=False)
+            with self._lock:
+                assert self._launch.display.summary.check is not None
+                self._launch.display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
+        return report
+
+    def _fetch(self, task: Task, verdict: Verdict, witness: Witness, part: str) -> Report:
+        launch = self._launch
+        is_trusted = not witness.peer or launch.link.make_seller(witness.peer).is_trusted()
+        run = Run(launch.job, witness.peer, is_trusted, task.baseline, part, verdict.winner is None)
+        return verdict.results[witness].fetch(Delivery(launch.packer.shipment.project, run))
+
+    def name_versions(self) -> str:
+        """Where the unconfirmed versions are, for a message."""
+        shipment = self._launch.packer.shipment
+        names = PathNames(shipment.scope.root, shipment.scope.working_folder)
+        check = self._launch.display.summary.check or {}
+        return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))
+
+    def _summarize(self, verdict: Verdict) -> None:
+        """The job's summary has its worst verdict, and the varying parts and losers of all."""
+        with self._lock:
+            self.counts[verdict.finding] += 1
+            summary = self._launch.display.summary
+            check = summary.check = summary.check or make_summary(verdict.finding, "")
+            if verdict.finding is max(self.counts, key=list(Finding).index):
+                check["verdict"] = verdict.finding.value
+                check["detail"] = make_printable(describe(verdict))
+            check["checks"] += 1
+            varying = [*check["varying"], *map(make_printable, _name_parts(verdict.varying))]
+            check["varying"] = list(dict.fromkeys(varying))[:_LISTED_PARTS_MAX]
+            if verdict.loser is not None:
+                for key in ("outvoted", "blamed")[: 1 + self.blames(verdict)]:
+                    check[key] = sorted({*check[key], verdict.loser.peer})
+
+    def blames(self, verdict: Verdict) -> bool:
+        return not (verdict.excuse or self._launch.consent.token)
+
+
+def make_summary(finding: Finding, detail: str) -> dict[str, Any]:
+    """The field `check` of a job's summary, before its first check."""
+    lists: dict[str, Any] = {key: [] for key in ("varying", "outvoted", "blamed", "versions")}
+    return {"verdict": finding.value, "detail": detail, **lists, "checks": 0}
+
+
+def _make_report(verdict: Verdict) -> CheckReport:
+    sellers = {x: result for x, result in verdict.results.items() if x.peer}
+    doubted = tuple(witness.peer for witness in verdict.doubted if witness.peer)
+    if verdict.winner is None:
+        return CheckReport(0, doubted=doubted)
+    # A seller states its own run time, so the shorter one counts.
+    weight = compute_check_weight(min(x.outcome.run_ms for x in verdict.results.values()) / 1_000)
+    confirmed = verdict.sides if verdict.loser is None else set(sellers) - {verdict.loser}
+    passed = {witness.peer: weight for witness in confirmed if witness.peer}
+    losers = (verdict.loser.peer,) if verdict.loser else ()
+    return CheckReport(0, passed, doubted, () if verdict.excuse else losers)
+
+
+def _name_folder(verdict: Verdict, witness: Witness) -> str:
+    word = re.sub(r"[^\w.-]+", "-", witness.name).strip("-.")
+    return f"{list(verdict.results).index(witness) + 1}-{word}"
+
+
+def _name_parts(parts: Sequence[Part]) -> list[str]:
+    return list(dict.fromkeys(part.name for part in parts))
+
+
+def _list_varying(verdict: Verdict) -> str:
+    names = _name_parts(verdict.varying)
+    more = len(names) - _NAMED_PARTS_MAX
+    return ", ".join(names[:_NAMED_PARTS_MAX]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def _describe_difference(verdict: Verdict) -> str:
+    if (part := verdict.difference) is None:
+        return "no two owners agree"
+    return f"first in {part.name}" + (f" ({part.example})" if part.example else "")
+
+
+def describe(verdict: Verdict) -> str:
+    """One sentence about a verdict."""
+    sides = " and ".join(witness.name for witness in verdict.sides)
+    apart = f"apart from what varies from run to run: {_list_varying(verdict)}"
+    match verdict.finding:
+        case Finding.AGREE:
+            return f"{sides} agree"
+        case Finding.AGREE_IN_PART:
+            return f"{sides} agree, {apart}"
+        case Finding.OUTVOTED:
+            assert verdict.loser is not None
+            others = " and ".join(x.name for x in verdict.results if x is not verdict.loser)
+            line = (
+                f"{verdict.loser.name} is outvoted by {others}, whose result is delivered."
+                f" It differs {_describe_difference(verdict)}"
+            )
+            line += f". Nobody is blamed, since {verdict.excuse}" if verdict.excuse else ""
+            return line + (f". The others agree {apart}" if verdict.varying else "")
+        case Finding.DIFFER:
+            line = f"{sides} differ, {_describe_difference(verdict)}, and nobody can tell why"
+            return f"{line}; {verdict.obstacle}" if verdict.obstacle else line
+        case Finding.UNCHECKED:
+            parts = f": {_list_varying(verdict)}" if verdict.varying else ""
+            return f"it could not be checked, since {verdict.obstacle}{parts}"

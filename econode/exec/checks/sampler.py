@@ -1,0 +1,147 @@
+"""Checks a secret sample of an attended sweep's results, before they are delivered."""
+
+import random
+import shutil
+import threading
+from collections.abc import Collection, Sequence
+from pathlib import Path
+
+from msgspec.structs import asdict
+
+from econode.exec.checks.checked_command import refuse_held_results, refuse_unchecked
+from econode.exec.checks.conclusion import Checks, describe, open_scratch
+from econode.exec.checks.recruiter import Recruiter
+from econode.exec.checks.vote import Finding, Verdict
+from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
+from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.sweeps.attendance import Attendance, Output
+from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.sweep import Sweep
+from econode.folders.placing import Report
+from econode.formats.commands.messages import Outcome
+from econode.pool.scheduling.records import Records
+from econode.schemas.commands import CommandBid
+from econode.text.quantities import format_count
+from node.features.pooling.exec.commands.local_runs import LocalRuns
+from node.features.pooling.exec.commands.own_witness import OwnWitness
+
+_NO_REPORT: dict[str, object] = {"passed": {}, "doubted": [], "outvoted": []}
+
+
+class Sampler:
+    """Thread-safe; methods raise Problem or OSError.
+
+    A result is drawn only once its run has ended, so its seller cannot know beforehand.
+    """
+
+    def __init__(self, sweep: Sweep, attendance: Attendance, local: LocalRuns) -> None:
+        self._sweep = sweep
+        self._launch = sweep.launch
+        self._attendance = attendance
+        self._local = local
+        self._recruiter = Recruiter(sweep.launch, sweep.program, OwnWitness)
+        self._checks = Checks(sweep.launch, self._recruiter)
+        self._records = Records(random.SystemRandom())
+        self._lock = threading.Lock()
+        self._confirmed: set[str] = set()
+        """The sellers with a confirmed result in this job. All results of others are checked."""
+        self._disputed: set[str] = set()
+        """The sellers with a result that has differed. All their further results are checked."""
+        self._results = 0
+        self._records.update(_NO_REPORT, map(asdict, self._recruiter.standings.values()))
+
+    def prepare(self, bids: Sequence[CommandBid]) -> None:
+        """Raise Problem unless each seller has a checker. Any question comes before the work."""
+        refuse_held_results(self._launch, counts_missing=False)
+        with open_scratch() as folder:
+            task = self._make_task(self._sweep.items[0], (), folder)
+            for bid in bids:
+                first = self._recruiter.make_witness(task, bid)
+                second = self._recruiter.recruit(task, [first])
+                if isinstance(second, str):
+                    raise refuse_unchecked(self._launch, second)
+
+    def draws(self, peer: str) -> bool:
+        with self._lock:
+            self._results += 1
+            is_unproven = peer in self._disputed or peer not in self._confirmed
+            return is_unproven or bool(self._records.draw_sample(peer, [None], 0, 1))
+
+    def _make_task(self, item: Item, unsent: Collection[bytes], folder: Path) -> Task:
+        sweep = self._sweep
+        argv, variables = sweep.fill_command(item)
+        common = sweep.division.common
+        return Task(
+            argv,
+            variables,
+            {path: common[path] for path in common.keys() - unsent} if unsent else common,
+            sweep.division.get_own(item.path),
+            self._local.open_chunks,
+            sweep.make_baseline(item, unsent),
+            sweep.cores,
+            folder,
+        )
+
+    def check(
+        self,
+        item: Item,
+        bid: CommandBid,
+        unsent: Collection[bytes],
+        command: RemoteCommand,
+        outcome: Outcome,
+        output: Output,
+    ) -> tuple[Report, Outcome]:
+        """Check a run, and deliver the confirmed result. Its output replaces that in `output`."""
+        with open_scratch() as folder:
+            task = self._make_task(item, unsent, folder)
+            first = self._recruiter.make_witness(task, bid)
+            saved = make_output(folder)
+            for stream, file in output.items():
+                file.seek(0)
+                with saved[stream].open("wb") as copy:
+                    shutil.copyfileobj(file, copy)
+                file.seek(0)
+                file.truncate()
+            result = collect_result(command, outcome, saved)
+            runner = Runner(self._launch.link, outcome.run_ms / 1_000)
+            with self._checks.decide(task, runner, {first: result}) as verdict:
+                self._note(verdict, bid.peer)
+                if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
+                    self._launch.display.print_status(f"{item.text}: {describe(verdict)}")
+                with self._attendance.stop_if_undelivered(item):
+                    report = self._checks.deliver(task, verdict, str(item.number))
+                if verdict.winner is None:
+                    return report, Outcome(
+                        OWN_FAILURE_EXIT_CODE, "no check has confirmed its result"
+                    )
+                for stream, path in verdict.results[verdict.winner].output.items():
+                    with path.open("rb") as file:
+                        shutil.copyfileobj(file, output[stream])
+                return report, verdict.results[verdict.winner].outcome
+
+    def _note(self, verdict: Verdict, peer: str) -> None:
+        with self._lock:
+            self._disputed.update(witness.peer for witness in verdict.doubted)
+            if verdict.winner is not None and peer not in self._disputed:
+                self._confirmed.add(peer)
+                shortest_ms = min(x.outcome.run_ms for x in verdict.results.values())
+                self._records.note_passed(peer, shortest_ms / 1_000)
+
+    def print_summary(self) -> None:
+        display = self._launch.display
+        if display.summary.check is None:
+            display.print_status("nothing was checked, since no partner has delivered a result")
+            return
+        check = display.summary.check
+        line = (
+            f"checked {check['checks']:,} of the partners' {format_count(self._results, 'result')}"
+        )
+        counts = ", ".join(f"{count:,} {x.value}" for x, count in self._checks.counts.items())
+        line += f": {counts}"
+        if check["varying"]:
+            line += f"; these vary from run to run: {', '.join(check['varying'][:3])}"
+        if self._disputed and check["checks"] < self._results:
+            line += "; the unchecked results of a partner that has differed may be wrong, too"
+        display.print_status(line)
+        self._launch.add_note(line)

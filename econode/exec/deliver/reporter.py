@@ -1,0 +1,256 @@
+"""Tells the user what a job has delivered and what is held, and asks whether to accept it."""
+
+import os
+from collections.abc import Collection, Iterable, Iterator
+
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
+from econode.exec.path_names import NAMES_SHOWN, PathNames, join_few
+from econode.folders.accepting import Acceptance, list_approvable
+from econode.folders.approvals import find_place
+from econode.folders.baseline import load_terms
+from econode.folders.held import Held, get_job
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.formats.commands.manifest import Kind, list_parents
+from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER
+from econode.project.policy import Hold
+from econode.text.quantities import format_count
+
+_HEADINGS = {
+    Hold.OWN_SOURCE: "your own source code",
+    Hold.CODE: "source code, or a name that tools obey or misread",
+    Hold.OPEN: "open for writing here",
+    Hold.CHANGED: "also changed here, or by another run",
+    Hold.WITHHELD: "you have this or its folder here, and it was not sent",
+    Hold.USER_FILE: "replaces or deletes a file of yours",
+    Hold.LINKED: "outside the project, behind a link",
+    Hold.OPAQUE: "checkpoints, binaries, links or tools' state, which can carry code",
+    Hold.UNKNOWN: "settings, or of an unknown kind, which can carry code",
+    Hold.SET: "belongs together with those",
+}
+"""In the order in which they are listed."""
+
+
+def has_failed(report: Report) -> bool:
+    """Whether a result is lost, or could not be put in place."""
+    return bool(report.refused or report.lost) or any(
+        held.reason is Hold.OPEN for held in report.held
+    )
+
+
+def choose_exit_code(exit_code: int, report: Report) -> int:
+    """A command's own failure wins over trouble with its results."""
+    return exit_code or (OWN_FAILURE_EXIT_CODE if has_failed(report) else 0)
+
+
+def list_paths(records: Collection[Held]) -> set[bytes]:
+    """The paths of held changes, without the folders that their files imply."""
+    paths = {held.entry.path for held in records}
+    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
+    return files | (paths - {parent for path in paths for parent in list_parents(path)})
+
+
+class Reporter:
+    """Reports on one job. Methods raise OSError or Problem."""
+
+    def __init__(self, display: Display, project: Project, job: str, working_folder: bytes) -> None:
+        self._display = display
+        self._project = project
+        self._job = job
+        self._names = PathNames(os.fsencode(project.folder), working_folder)
+        self._only_counted: set[bytes] = set()
+        """The paths that a list had no room for. `--accept` overwrites no such source code."""
+
+    def describe_changes(self, report: Report) -> str:
+        deleted = {entry.path for entry in report.applied if entry.kind is Kind.DELETED}
+        written = {entry.path for entry in report.applied} - deleted
+        verbs = {
+            "wrote": written - report.replaced,
+            "replaced your": written & report.replaced,
+            "deleted": deleted,
+        }
+        parts = [f"{verb} {self._names.summarize(paths)}" for verb, paths in verbs.items() if paths]
+        if report.held:
+            parts.append(f"{format_count(len(list_paths(report.held)), 'change')} held")
+        return "; ".join(parts) or "no file changed"
+
+    def finish(self, report: Report, may_ask: bool, repeats: bool = False) -> None:
+        """Print all that follows a job's summary. If the user then accepts, `report` is updated.
+
+        Unless it `repeats`, held changes are listed in full only if one of them is new.
+        """
+        self._print_details(report, may_ask, repeats)
+        self._fill_summary(report)
+
+    def _fill_summary(self, report: Report) -> None:
+        def list_applied(*kinds: Kind) -> list[str]:
+            return sorted({os.fsdecode(x.path) for x in report.applied if x.kind in kinds})
+
+        summary = self._display.summary
+        summary.folder = self._project.folder
+        summary.arrived = list_applied(Kind.FILE, Kind.LINK)
+        summary.deleted = list_applied(Kind.DELETED)
+        reasons = {held.entry.path: _name_reason(held) for held in report.held}
+        summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
+        failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
+        summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
+        if has_failed(report) and summary.error is None:
+            open_paths = [path for path, why in summary.held.items() if why == Hold.OPEN.value]
+            first = min([*summary.not_delivered, *open_paths], default="")
+            detail = "not all results could be delivered"
+            self._display.note_problem(Problem("undelivered", detail, where=first))
+
+    def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
+        self._print_notes(report, can_undo=bool(report.replaced))
+        unconfirmed = [held for held in report.held if held.is_unconfirmed]
+        if unconfirmed:
+            self._display.print_status(self._describe_versions(unconfirmed))
+        bound = [held for held in report.held if held.is_bound and not held.is_unconfirmed]
+        if bound:
+            self._display.print_status(
+                "held only for later runs at this partner, since a build's state with its paths"
+                f" would fail here: {self._names.summarize(list_paths(bound))}"
+            )
+        report.held = _list_acceptable(report.held)
+        if report.held:
+            self._print_held(report, may_ask, repeats)
+        report.held += unconfirmed + bound
+
+    def _describe_versions(self, records: list[Held]) -> str:
+        folders = sorted({f"{RESULTS_FOLDER}/{held.run}".encode() for held in records})
+        names = self._name(filter(_needs_own_mention, records), list_paths(records))
+        return (
+            f"held, since no check has confirmed them: {names}. To take a version:"
+            f" econode job fetch {self._job} --accept {self._names.quote(folders[0])}"
+        )
+
+    def _print_held(self, report: Report, may_ask: bool, repeats: bool) -> None:
+        if not repeats and all(held.is_named for held in report.held):
+            self._display.print_status(self._describe_outdated(report.held))
+            return
+        acceptance = Acceptance(self._project, self._job)
+        approvable = list_approvable(report.held)
+        folder = self._locate_held(report.held)
+        reasons = list(self._describe_held(report.held))
+        sources = {held.entry.path for held in report.held if held.is_own_source}
+        if not (approvable and may_ask and self._display.can_ask()):
+            line = f"out of date here, and held in {folder}: {'; '.join(reasons)}."
+            self._display.print_status(f"{line} {self._advise(report.held)}")
+            acceptance.note_named(self._only_counted & sources)
+            return
+        for line in (f"held in {folder}:", *(f"  {reason}" for reason in reasons)):
+            self._display.print_status(line)
+        acceptance.note_named(self._only_counted & sources)
+        if self._ask(approvable, len(approvable) < len(report.held)):
+            accepted = acceptance.approve(approvable)
+            self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
+            self._print_notes(accepted, can_undo=False)
+            report.applied += accepted.applied
+            report.held = _list_acceptable(accepted.held)
+            report.refused |= accepted.refused
+        if report.held:
+            self._display.print_status(self._describe_outdated(report.held))
+
+    def _print_notes(self, report: Report, can_undo: bool) -> None:
+        """Print one line for what is worth knowing, and one for each kind of failure."""
+        notes = [f"to take that back: econode job undo {self._job}"] if can_undo else []
+        if report.discarded:
+            notes.append(f"left at the partner, and discarded: {_join(report.discarded)}")
+        if report.remarks:
+            notes.append(f"note: {self._names.summarize_reasons(report.remarks)}")
+        if notes:
+            self._display.print_status("; ".join(notes))
+        if report.lost:
+            self._display.print_status(
+                f"lost in whole or in part, as too large or too many: {_join(report.lost)}."
+                " Let the command write its results into the project"
+            )
+        if report.refused:
+            reasons = self._names.summarize_reasons(report.refused)
+            self._display.print_status(f"not delivered: {reasons}")
+
+    def _locate_held(self, records: list[Held]) -> str:
+        jobs = {get_job(held.run) for held in records}
+        folder = os.path.join(RESULTS_FOLDER, *(jobs if len(jobs) == 1 else ()))
+        return self._names.show(folder.encode())
+
+    def _describe_held(self, records: list[Held]) -> Iterator[str]:
+        shown = list_paths(records)
+        for reason, heading in _HEADINGS.items():
+            chosen = [x for x in records if x.reason is reason and x.entry.path in shown]
+            deleted = [held for held in chosen if held.entry.kind is Kind.DELETED]
+            written = [held for held in chosen if held.entry.kind is not Kind.DELETED]
+            parts = [self._list(written)] if written else []
+            if deleted:
+                parts.append(f"the deletion of {self._list(deleted)}")
+            if parts:
+                yield f"{' and '.join(parts)} ({heading})"
+
+    def _list(self, records: list[Held]) -> str:
+        """Name the files that hold code or the user's text, and summarize the others."""
+        return self._name(filter(_needs_own_mention, records), {x.entry.path for x in records})
+
+    def _name(self, single: Iterable[Held], paths: set[bytes]) -> str:
+        """The user's own source code comes first, since a long list is cut."""
+        ranked = sorted((not held.is_own_source, held.entry.path) for held in single)
+        each = list(dict.fromkeys(path for _, path in ranked))
+        self._only_counted.update(each[NAMES_SHOWN:])
+        full_list = f"`econode job fetch {self._job} --json`"
+        singly = join_few(list(map(self._names.show, each)), full_list=full_list)
+        others = self._names.summarize(paths.difference(each), full_list)
+        return ", ".join(filter(None, (singly, others)))
+
+    def _list_places(self, records: Collection[Held]) -> list[bytes]:
+        working_folder = load_terms(self._project.history, self._job).working_folder
+        return sorted({find_place(held.entry.path, working_folder) for held in records})
+
+    def _ask(self, approvable: list[Held], leaves_some: bool) -> bool:
+        self._display.discard_typed()
+        places = self._names.summarize(self._list_places(approvable))
+        exception = " What would overwrite your own work stays held." if leaves_some else ""
+        if any(held.entry.kind is not Kind.DELETED for held in approvable):
+            self._display.print_status(
+                f"a yes also covers {places} in later runs at this partner. Its files there can"
+                f" carry code, which would run as you.{exception}"
+            )
+        return self._display.ask("Accept them? [y/N]") in YES
+
+    def _describe_outdated(self, records: list[Held]) -> str:
+        names = self._name((held for held in records if held.is_own_source), list_paths(records))
+        return f"out of date here: {names}. {self._advise(records)}"
+
+    def _advise(self, records: list[Held]) -> str:
+        line = "Close what is open. " if any(x.reason is Hold.OPEN for x in records) else ""
+        command = f"econode job fetch {self._job} --accept"
+        places = self._list_places(list_approvable(records))
+        if all(held.reason is Hold.WITHHELD for held in records):
+            return f"{line}Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
+        if not places:
+            return f"{line}To overwrite your version of one: {command} PATH"
+        if len(places) > NAMES_SHOWN:
+            places = [b""]
+        if any(held.is_own_source for held in records):  # accepting a folder leaves these alone
+            line += f"To overwrite your version of one: {command} PATH. "
+        return f"{line}To take the results: {command} {' '.join(map(self._names.quote, places))}"
+
+
+def _join(names: set[bytes]) -> str:
+    return join_few([os.fsdecode(name) for name in sorted(names)])
+
+
+def _list_acceptable(records: list[Held]) -> list[Held]:
+    return [held for held in records if not (held.is_unconfirmed or held.is_bound)]
+
+
+def _name_reason(held: Held) -> str:
+    if held.is_unconfirmed:
+        return "unconfirmed"
+    return "partner-paths" if held.is_bound and held.reason is not Hold.OPEN else held.reason.value
+
+
+def _needs_own_mention(held: Held) -> bool:
+    if held.is_own_source or held.reason is Hold.CODE:
+        return True
+    replaces_text = held.reason is Hold.USER_FILE and held.entry.kind is not Kind.DELETED
+    return (replaces_text or held.reason.needs_name) and not held.set_root

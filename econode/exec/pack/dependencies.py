@@ -1,0 +1,138 @@
+"""Takes along the installed packages of other languages than Python: `econode.project.languages`.
+
+A folder such as node_modules is part of the project's scan. A cache's files go like included ones,
+and so do the wheels for tox and nox.
+"""
+
+import mmap
+import os
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+
+from econode.exec.link import explain
+from econode.exec.pack.environment import Environment
+from econode.folders.project import Project
+from econode.folders.scope import Extra, ExtraKind, Scope, is_within
+from econode.folders.shipment import Shipment
+from econode.formats.commands.container_paths import find_mount_obstacle
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
+from econode.problem import Problem
+from econode.project import languages
+from econode.project.ignoring import Verdict, load_ignore_rules
+from econode.project.target import Target
+
+_FOLDER = b".dependencies"
+"""The folder of the caches' files in the manifest of included files."""
+_WHEELS = "/run/dependencies/wheels"
+_WHEEL_VARIABLES = {
+    "PIP_FIND_LINKS": _WHEELS,
+    "PIP_NO_INDEX": "1",
+    "UV_FIND_LINKS": _WHEELS,
+    "UV_OFFLINE": "1",
+}
+_LIBRARY = re.compile(rb"\.(node|so|dylib)(\.\d+)*$")
+
+
+def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
+    """The nearest lock file of each language, if this machine's cache has any of its packages."""
+    folders = [x for x in (working_folder, *list_parents(working_folder)) if is_within(x, root)]
+    for language in languages.LANGUAGES:
+        name = os.fsencode(language.cache.lock) if language.cache else b""
+        found = (os.path.join(folder, name) for folder in folders if name)
+        if (lock := next(filter(os.path.isfile, found), None)) and languages.list_cached(lock):
+            yield Extra(ExtraKind.DEPENDENCIES, lock)
+
+
+def add_caches(environment: Environment, scope: Scope) -> None:
+    """Add what the agreed lock files need, and the wheels. Raises OSError or Problem."""
+    for extra in list_locks(scope.working_folder, scope.root):
+        language = languages.find_by_lock(extra.path)
+        if not (language and language.cache and scope.allows_dependencies(extra.path)):
+            continue
+        top = _FOLDER + b"/" + language.name.encode()
+        files = languages.list_cached(extra.path)
+        _add_files(environment, top, files)
+        places = language.cache.mounts or _list_own_places(files, scope)
+        mounts = ((top + b"/" + os.fsencode(x), os.fsencode(target)) for x, target in places)
+        new = [x for x in mounts if x[0] in environment.entries and x not in environment.mounts]
+        environment.mounts += tuple(new)
+        environment.variables |= language.cache.variables
+    _add_wheels(environment, scope)
+
+
+def _list_own_places(files: Mapping[str, str], scope: Scope) -> Iterator[tuple[str, str]]:
+    """The mounts that show cached files at this machine's paths. Raises Problem."""
+    for folder in sorted(set(map(os.path.dirname, files.values()))):
+        if is_within(os.fsencode(folder), *scope.list_outside_includes()):
+            continue
+        if obstacle := find_mount_obstacle(folder):
+            detail = f"Yarn's cache cannot be shown at a partner: {obstacle.partition(';')[0]}"
+            remedy = "run `yarn config set enableGlobalCache false`, and `yarn install`"
+            raise Problem("invalid-request", detail, remedy=remedy)
+        yield folder[1:], folder
+
+
+def list_runner_folders(scope: Scope) -> list[bytes]:
+    """The folders of tox and nox whose packages go."""
+    named = {*scope.list_paths(ExtraKind.DEPENDENCIES), *scope.list_paths(ExtraKind.INCLUDE)}
+    return sorted(x for x in filter(languages.is_test_runners, named) if not is_ignored(x))
+
+
+def is_ignored(folder: bytes) -> bool:
+    """Whether an ignore file names a folder. Raises Problem."""
+    with explain():
+        return load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is Verdict.IGNORED
+
+
+def _add_wheels(environment: Environment, scope: Scope) -> None:
+    if not (folders := list_runner_folders(scope)):
+        return
+    from econode.project.wheelhouse import make_wheels  # slow to import
+
+    with explain():
+        files = {name: str(x) for folder in folders for name, x in make_wheels(folder).items()}
+    if files:
+        _add_files(environment, _FOLDER + b"/wheels", files)
+        environment.mounts += ((_FOLDER + b"/wheels", _WHEELS.encode()),)
+        environment.variables |= _WHEEL_VARIABLES
+
+
+def _add_files(environment: Environment, top: bytes, files: Mapping[str, str]) -> None:
+    # The index of hashes is kept for the cache's folder, so all projects share it.
+    with closing(Project(os.path.commonpath(map(os.path.dirname, files.values())))) as cache:
+        for name, typed in files.items():
+            path = top + b"/" + os.fsencode(name)
+            location = os.path.realpath(os.fsencode(typed))
+            entry, _ = cache.read_file(path, location, os.stat(location), lambda _: None)
+            environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
+            environment.entries[path] = entry
+            environment.locations[path] = location
+        cache.save_index(environment.locations)
+
+
+def find_unrunnable(shipment: Shipment, target: Target, has_image: bool = False) -> str:
+    """Why the compiled parts of the folders of packages would not run at a seller; empty if so.
+
+    With an image, the seller's own C library does not matter.
+    """
+    is_same_system = (sys.platform, MACHINE) == ("linux", target.machine)
+    has_library = has_image or (is_same_system and read_glibc() <= target.glibc)
+    if not shipment.scan.dependencies or (is_same_system and has_library):
+        return ""
+    for path, entry in shipment.scan.entries.items():
+        may_be_compiled = entry.recipe and (entry.mode & 0o100 or _LIBRARY.search(path))
+        if not (may_be_compiled and is_within(path, *shipment.scan.dependencies)):
+            continue
+        with open(shipment.project.prefix + path, "rb") as file:
+            if file.read(4) not in PROGRAM_MAGIC:
+                continue
+            if not is_same_system:
+                return f"{os.fsdecode(path)} is not compiled for its Linux on {target.machine}"
+            with mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as content:
+                needed = max(map(int, GLIBC_SYMBOL_VERSION.findall(content)), default=0)
+        if (2, needed) > target.glibc:
+            return f"{os.fsdecode(path)} needs glibc 2.{needed}, and it has 2.{target.glibc[1]}"
+    return ""

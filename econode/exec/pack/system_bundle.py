@@ -1,0 +1,184 @@
+"""Lists the user's system for a job, for the sellers to which it may go."""
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+
+from econode.exec.display import Meter
+from econode.exec.job import OpenJob
+from econode.exec.pack.environment import Environment, SystemFiles
+from econode.exec.path_names import join_few
+from econode.exec.place.system_choice import SystemChooser, SystemUse
+from econode.folders.scope import is_within
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.system_messages import (
+    LISTINGS_FOLDER,
+    SYSTEM_PARTS_MAX,
+    System,
+    SystemPart,
+)
+from econode.problem import Problem
+from econode.project.ignoring import IGNORE_FILE
+from econode.system.listings import PartCache, Summary
+from econode.system.parts import Part, list_base_parts, list_root_links
+from econode.system.reading import ListedPart
+
+_EARLY_CHECK_SECONDS = 5.0
+"""An early check is repeated if the command has since waited longer, for a user or another job."""
+
+
+class SystemBundle:
+    """Methods raise Problem or OSError.
+
+    Each part is listed once for a job, so all of its sellers get the same version.
+    """
+
+    def __init__(self, job: OpenJob, chooser: SystemChooser) -> None:
+        self._display = job.link.display
+        self._chooser = chooser
+        self._caches = {part: PartCache(part) for part in list_base_parts()}
+        self._listed: dict[Part, ListedPart] = {}
+        self._checked_s = time.monotonic()
+        for cache in self._caches.values():  # this goes on while the bids and probes travel
+            cache.begin_check()
+
+    def close(self) -> None:
+        for cache in self._caches.values():
+            cache.end_check()
+
+    def add_to(self, environment: Environment, use: SystemUse) -> None:
+        assert not use.list_open()
+        self._name_new_installations(use)
+        wanted = [*list_base_parts(), *use.installations]
+        self._list(wanted)
+        listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
+        reason = use.whole_copy_reason
+        environment.system_files = SystemFiles(listed, "your system", reason, use.bid)
+        environment.entries[LISTINGS_FOLDER] = Entry(LISTINGS_FOLDER, Kind.FOLDER)
+        parts = []
+        for number, each in enumerate(listed):
+            path = b"%b/%d" % (LISTINGS_FOLDER, number)
+            environment.entries[path] = Entry(path, Kind.FILE, each.summary.recipe, 0o644)
+            environment.locations[path] = bytes(each.cache.locate(each.summary))
+            targets = self._chooser.installations.list_targets(each.cache.part)
+            parts += [SystemPart(target, each.summary.recipe) for target in targets]
+        if len(parts) > SYSTEM_PARTS_MAX:
+            detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
+            raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
+        variables = self._chooser.installations.list_variables(use.installations)
+        search_path = os.fsencode(variables.pop("PATH"))
+        self._check_programs(wanted, use, search_path.split(b":"))
+        environment.system = System(tuple(parts), list_root_links(), search_path, not reason)
+        environment.variables = variables | environment.variables
+
+    def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
+        """If a program of an installation stays, the PATH may lead to another of its name."""
+        for part in parts:
+            summary = self._listed[part].summary
+            for path in (part.top + b"/" + x for x in (*summary.withheld, *summary.private)):
+                if needed := next((x for x in use.programs if is_within(x, path)), None):
+                    raise _explain_staying(
+                        needed, path, path[len(part.top) + 1 :] in summary.private
+                    )
+                self._name_shadowed(path, folders)
+        for folder in self._chooser.installations.list_unusable():
+            self._name_shadowed(folder, [folder])
+
+    def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
+        if names := _list_shadowed(path, folders):
+            self._display.print_status_once(
+                f"{os.fsdecode(path)} stays here, so the command finds the system's"
+                f" {join_few(names)} instead; --dry-run says why"
+            )
+
+    def _name_new_installations(self, use: SystemUse) -> None:
+        if new := list(self._chooser.list_new_installations(use)):
+            from econode.exec.pack.system_offer import name_few
+
+            self._display.print_status_once(
+                f"newly installed, and not sent to {use.name}: {name_few(new)}. `econode exec"
+                " --system` agrees"
+            )
+
+    def _list(self, parts: list[Part]) -> None:
+        if time.monotonic() > self._checked_s + _EARLY_CHECK_SECONDS:
+            for cache in self._caches.values():
+                cache.end_check()
+        changed = []
+        for part in reversed(parts):  # the early check of /usr gets the most time
+            if part not in self._listed:
+                cache = self._caches.setdefault(part, PartCache(part))
+                if summary := cache.find_current():
+                    self._listed[part] = ListedPart(cache, summary)
+                else:
+                    changed.append(cache)
+        if changed:
+            self._renew(changed)
+
+    def _renew(self, caches: list[PartCache]) -> None:
+        from econode.system.packages import Packages  # slow to import
+
+        packages = Packages()
+        for cache in caches:
+            make_meter = partial(self._make_meter, os.fsdecode(cache.part.top))
+            self._listed[cache.part] = ListedPart(cache, cache.renew(packages, make_meter))
+        if line := _describe_withheld({x.part: self._listed[x.part].summary for x in caches}):
+            self._display.print_status(line)
+
+    def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
+        return Meter(self._display, f"listing {top}, once:", total).add
+
+    def explain_difference(self) -> Iterator[str]:
+        """Name the edited settings, which only a run on this machine has."""
+        from econode.exec.pack.system_offer import list_staying, name_few
+
+        summaries = {part: listed.summary for part, listed in self._listed.items()}
+        if edited := list_staying(summaries, "edited"):
+            yield f"this machine has edited settings that the partner lacks: {name_few(edited)}"
+
+    def explain_failure(self, output: bytes) -> Iterator[str]:
+        """Name the files of the system that have stayed here, if a failed command may need one."""
+        from econode.exec.pack.system_offer import list_staying, name_few
+
+        summaries = {part: listed.summary for part, listed in self._listed.items()}
+        staying = list_staying(summaries, "edited") + list_staying(summaries, "withheld")
+        if named := [path for path in staying if os.path.basename(path) in output]:
+            yield (
+                "the output names files of your system that stayed here, as edited settings or"
+                f" supposed secrets: {name_few(named)}. To send one, put !NAME into a file"
+                f" {IGNORE_FILE} beside it"
+            )
+
+
+def _explain_staying(program: bytes, path: bytes, is_private: bool) -> Problem:
+    cause = "not every user may read" if is_private else "a secret may be in"
+    remedy = f"put !NAME into a file {IGNORE_FILE} beside it"
+    if is_private:
+        remedy = "make its installation readable, by `chmod -R o+rX`"
+    return Problem(
+        "invalid-environment",
+        f"{os.fsdecode(program)} cannot go with your system, since {cause} {os.fsdecode(path)}",
+        remedy=f"{remedy}; or use the partner's system, by --no-system",
+    )
+
+
+def _list_shadowed(path: bytes, folders: list[bytes]) -> list[str]:
+    """The programs at or below a path that are on the PATH, and that /usr/bin has too."""
+    names = [os.path.basename(path)] if os.path.dirname(path) in folders else []
+    for folder in folders:
+        if is_within(folder, path):
+            with suppress(OSError):
+                names += sorted(os.listdir(folder))
+    others = (b"/usr/bin/" + name for name in names)
+    return [os.fsdecode(os.path.basename(x)) for x in others if x != path and os.path.exists(x)]
+
+
+def _describe_withheld(summaries: dict[Part, Summary]) -> str:
+    from econode.exec.pack.system_offer import list_staying, name_few
+
+    paths = [x for x in list_staying(summaries, "withheld") if not x.endswith(b".pyc")]
+    if not paths:
+        return ""
+    return f"these files of your system stay here, as supposed secrets: {name_few(paths)}"

@@ -1,0 +1,1 @@
+"""Stage 2: ranks the sellers' bids, and finds the `Candidate`s that can run the command."""

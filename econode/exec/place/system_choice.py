@@ -1,0 +1,220 @@
+"""Decides for each seller whether a command runs in this machine's system, or in the seller's."""
+
+import json
+import os
+import sys
+from collections.abc import Callable, Collection, Iterable, Iterator
+from dataclasses import dataclass, field
+from functools import cached_property
+from typing import TYPE_CHECKING
+
+from econode.environments.choosing import Choice, choose, find_program
+from econode.exec.job import OpenJob
+from econode.exec.link import Seller
+from econode.exec.pack.environment import explain_whole_copy
+from econode.exec.place.system_answers import BASE, Advice, read_answers, record_answer
+from econode.formats.commands.messages import Done
+from econode.formats.commands.revisions import SellerAbilities
+from econode.machine.platforms import MACHINE
+from econode.project.filtering import is_environment
+from econode.schemas.commands import CommandBid
+
+if TYPE_CHECKING:
+    from econode.system.installations import Installations
+    from econode.system.parts import Part
+
+
+@dataclass
+class SystemUse:
+    """The system at one seller. It goes with its `installations` once nothing is open."""
+
+    bid: CommandBid
+    name: str
+    whole_copy_reason: str
+    """Why the whole copy must go before the start; empty if files can travel as they are read."""
+    answers: dict[bytes, bool]
+    installations: list["Part"] = field(default_factory=list)
+    programs: set[bytes] = field(default_factory=set)
+    """The real paths of the command's program and of its Python."""
+
+    def list_open(self) -> list[bytes]:
+        """The paths that the user has not agreed to yet."""
+        paths = (BASE, *(part.name for part in self.installations))
+        return [path for path in paths if not self.answers.get(path)]
+
+
+class SystemChooser:
+    """Methods raise Problem or OSError.
+
+    Invariants:
+    - A seller in `uses` was checked for a run in this system. The user may not have agreed yet.
+    - Only `--system` by the owner, or a yes to the question, closes what is open.
+    """
+
+    def __init__(self, job: OpenJob) -> None:
+        self._options = job.options
+        self._consent = job.consent
+        self._root = job.consent.widest_root
+        self._display = job.link.display
+        self._variables = os.environ | job.options.variables
+        self.uses: dict[str, SystemUse] = {}
+        self.declined: dict[str, CommandBid] = {}
+        """The sellers that must be checked again, since the user has said no to something."""
+        self._advisable: set[str] = set()
+        """The sellers that run the command in their own system, and would take this one."""
+        self.may_ask = not (self._options.is_confirmed or self._consent.token)
+        self.may_ask = self.may_ask and self._display.can_ask()
+        self.is_typed = self._options.system is True and not self._consent.token
+
+    @cached_property
+    def installations(self) -> "Installations":
+        from econode.system.installations import Installations  # most commands need none
+
+        return Installations(self._variables, self._root)
+
+    def is_likely(self) -> bool:
+        """Whether the system will probably go, before any seller is chosen."""
+        if self._options.system is not None or self._options.image or self._options.forgets:
+            return bool(self._options.system)
+        sellers = self._consent.list_sellers()
+        return any(read_answers(self._root, x).by_path.get(BASE) for x in sellers)
+
+    def choose(
+        self,
+        bid: CommandBid,
+        seller: Seller,
+        terms: Done,
+        program: str,
+        seller_lacks: Callable[[], bool],
+    ) -> bool:
+        """Whether the command is to run in this system there. `program` is what it needs of one."""
+        self.uses.pop(bid.peer, None)
+        self._advisable.discard(bid.peer)
+        is_asked_for = self._options.system
+        if is_asked_for is False or self._options.image:
+            return False
+        if obstacle := _find_obstacle(bid, terms):
+            if is_asked_for:
+                raise seller.make_problem(obstacle, "leave out --system to use its own system")
+            return False
+        stored = read_answers(self._root, bid.peer)
+        reason = explain_whole_copy(self._options, terms)
+        use = SystemUse(bid, seller.name, reason, stored.by_path)
+        if not (self.is_typed or use.answers.get(BASE)):
+            if is_asked_for and self._consent.token:
+                remedy = "the owner can agree, by running `econode exec --system` in this project"
+                raise seller.make_problem("a token cannot send this machine's system", remedy)
+            if BASE in use.answers or not self._is_in_system(program, None):
+                return False
+            is_worthwhile = self.may_ask and not self._is_plain_script()
+            if not (is_worthwhile and (not reason or stored.has_failed or seller_lacks())):
+                self._advisable.add(bid.peer)
+                return False
+        self.uses[bid.peer] = use
+        return self.require(bid.peer, program)
+
+    def require(self, peer: str, program: str, is_python: bool = False) -> bool:
+        """Whether the system has a program. If not, the command runs in the seller's instead."""
+        use = self.uses[peer]
+        if self._is_in_system(program, use, is_python):
+            return True
+        del self.uses[peer]
+        if self._options.system or use.answers.get(BASE):
+            self._display.print_status_once(
+                f"{program} is not among the programs that go with your system, so the command runs"
+                f" in the system of {use.name}"
+            )
+        return False
+
+    def require_python(self, peer: str, description: bytes) -> bool:
+        """Like `require`, for the Python of an environment."""
+        return self.require(peer, json.loads(description or b"{}").get("interpreter", ""), True)
+
+    def _is_in_system(self, program: str, use: SystemUse | None, is_python: bool = False) -> bool:
+        """Also renews the installations of `use`, since a program may add its own."""
+        folder = os.fsdecode(self._consent.working_folder)
+        path = os.fsencode(find_program(program, folder, self._variables) if program else "")
+        if program and not (path or self._options.tools):  # only the seller can have it
+            return False
+        if path and not is_python and self._comes_with_environment(program, os.fsdecode(path)):
+            path = b""
+        if use is None:  # this is only about advice, which must not cost each command a search
+            return b"/shims/" not in path
+        from econode.system.installations import is_covered
+
+        if path:
+            self.installations.add_program(path)
+            use.programs.add(os.path.realpath(path))
+        use.installations = list(filter(self._admits(use), self.installations.list_parts()))
+        return not path or is_covered(path, use.installations)
+
+    def _admits(self, use: SystemUse) -> Callable[["Part"], bool]:
+        return lambda part: self.is_typed or use.answers.get(part.name, self.may_ask)
+
+    def _choose_environment(self, program: str, arguments: Iterable[str] = ()) -> Choice | None:
+        folder, root = map(os.fsdecode, (self._consent.working_folder, self._root))
+        return choose(folder, self._variables, program, root, list(arguments))
+
+    def _comes_with_environment(self, program: str, path: str) -> bool:
+        prefix = os.fsencode(os.path.dirname(os.path.dirname(os.path.realpath(path))))
+        if is_environment(prefix) or is_environment(os.fsencode(path).rpartition(b"/bin/")[0]):
+            return True
+        # A version manager's shim of Python, or of one of its packages' programs.
+        is_shim = path.endswith(f"/shims/{program}")
+        return is_shim and os.path.exists(os.path.join(os.path.dirname(path), "python3"))
+
+    def _is_plain_script(self) -> bool:
+        """Whether the command is a script of Python's standard library, which runs anywhere."""
+        from econode.environments.script_imports import Need, find_need
+
+        program, *arguments = self._options.argv
+        if (choice := self._choose_environment(program, arguments)) is None:
+            return False
+        if choice.is_bare or not os.path.basename(program).startswith("python"):
+            return choice.is_bare
+        return find_need(arguments, os.fsdecode(self._consent.working_folder)) is Need.NOTHING
+
+    # --- consent ----------------------------------------------------------------------------------
+
+    def list_open(self, peers: Iterable[str]) -> list[SystemUse]:
+        return [self.uses[x] for x in peers if x in self.uses and self.uses[x].list_open()]
+
+    def record(self, peers: Iterable[str], is_agreed: bool) -> None:
+        """Keep the user's answer about all that is open. After a no, check the sellers again."""
+        assert not self._consent.token
+        for use in self.list_open(peers):
+            paths = use.list_open()
+            record_answer(self._root, use.bid.peer, paths, is_agreed)
+            use.answers |= dict.fromkeys(paths, is_agreed)
+            if not is_agreed:
+                self.declined[use.bid.peer] = self.uses.pop(use.bid.peer).bid
+                self.is_typed = False
+
+    def is_agreed(self, peer: str) -> bool:
+        """Whether the system may go to a seller that may not have been checked yet."""
+        return bool(read_answers(self._root, peer).by_path.get(BASE))
+
+    def stop_asking(self) -> None:
+        """From now on, a seller gets only what the user has agreed to for it before."""
+        self.may_ask = self.is_typed = False
+
+    def list_new_installations(self, use: SystemUse) -> Iterator[bytes]:
+        """Those that stay only because nobody could be asked."""
+        return (x.top for x in self.installations.list_parts() if x.name not in use.answers)
+
+    # --- failures ---------------------------------------------------------------------------------
+
+    def make_advice(self, peers: Collection[str]) -> Advice:
+        """The advice for a failure at these sellers."""
+        sellers = sorted(self._advisable.intersection(peers))
+        return Advice(self._root, sellers, bool(self._consent.token))
+
+
+def _find_obstacle(bid: CommandBid, terms: Done) -> str:
+    if sys.platform != "linux":
+        return "it runs Linux, and so cannot run this machine's system"
+    if (bid.machine or MACHINE) != MACHINE:
+        return f"it has a processor of the kind {bid.machine}, and your system is for {MACHINE}"
+    if not SellerAbilities.from_revision(terms.revision).runs_systems:
+        return "its release is too old for --system; its owner can upgrade"
+    return ""

@@ -1,0 +1,281 @@
+"""Follows an attended sweep: takes turns with the node, which places the inputs, and does as told.
+
+The node cannot read the project, so the command sends each input's files, runs the inputs of its
+own machine, and delivers all results. A command has effects, so unlike an Executor's call it is
+never raced, and runs again only if its machine has failed it.
+
+The main thread takes the turns. Each duty gets a thread, and the node limits their number. Those
+threads change shared state only under `display.lock`.
+"""
+
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from functools import partial
+from typing import IO
+
+from msgspec.structs import replace
+
+from econode.exec import routes
+from econode.exec.sweeps.notes import explain_failure
+from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.sweep import Sweep
+from econode.folders.placing import Report
+from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT, Outcome
+from econode.problem import Problem
+from econode.schemas.sweeps import (
+    PlaceDuties,
+    SweepDuties,
+    SweepPlace,
+    SweepResult,
+    SweepRun,
+    SweepTurn,
+)
+
+Output = Mapping[int, IO[bytes]]
+Work = Callable[[Item, SweepRun, Output], Outcome]
+"""Runs or fetches one input. Raises Problem or OSError if its machine has failed it."""
+_EAGER_SECONDS = 3.0
+_EAGER_TURN_SECONDS = 0.05
+_TURN_SECONDS = 0.4
+_FAILURE_CHARS_MAX = 500
+
+
+class Place:
+    """One machine of the sweep. Without a `sale`, `start` runs each input to its end."""
+
+    def __init__(self, peer: str | None, name: str, slots: int) -> None:
+        self.peer = peer
+        self.name = name
+        self.slots = slots
+        self.sale: bytes | None = None
+        self.duties = PlaceDuties((), (), True, False, False, "", "")
+        """As of the last turn."""
+        self.sent: list[SweepRun] = []
+        self.results: list[SweepResult] = []
+        """These two are the news for the next turn."""
+        self.taken: set[tuple[bool, SweepRun]] = set()
+        """The listed duties that have a thread. The flag tells a fetch from a start."""
+
+    @property
+    def location(self) -> str:
+        return "here" if self.peer is None else f"at {self.name}"
+
+    def start(self, runs: Sequence[SweepRun]) -> None:
+        """Begin these runs. It must not block."""
+
+    def fetch(self, run: SweepRun) -> None:
+        """Begin to deliver a run that has ended in the place's queue. It must not block."""
+
+
+class Attendance:
+    """`items` are the inputs in the node's order: those that can only run here come first."""
+
+    def __init__(self, sweep: Sweep) -> None:
+        self._sweep = sweep
+        self._link = sweep.launch.link
+        self._display = sweep.launch.display
+        self.items: list[Item] = []
+        self._home_only = 0
+        self.places: list[Place] = []
+        self.expected = 0
+        """The number of places that are being opened."""
+        self.done = len(sweep.items) - len(sweep.list_unfinished())
+        self.failed = 0
+        self.failing_sellers: set[str] = set()
+        self.runs_by_location = Counter[str]()
+        self.report = Report()
+        self.fatal_error: BaseException | None = None
+        self.is_over = threading.Event()
+        self._news = threading.Event()
+        self._eager_until_s = 0.0
+
+    def begin(self) -> None:
+        """Call this once the sweep is divided."""
+        self.items = sorted(self._sweep.list_unfinished(), key=lambda item: not item.is_local_only)
+        self._home_only = sum(item.is_local_only for item in self.items)
+        self._news.set()
+
+    def spawn(self, work: Callable[[], None]) -> None:
+        def guard() -> None:
+            try:
+                work()
+            except BaseException as error:  # the main thread raises it
+                self.fatal_error = self.fatal_error or error
+                self.is_over.set()
+            finally:
+                self._news.set()
+
+        threading.Thread(target=guard, daemon=True).start()
+
+    def open_place(self, make: Callable[[], Place | None]) -> None:
+        """Have a thread make a place, which then joins. The sweep waits for it if it must."""
+
+        def join() -> None:
+            place = None
+            try:
+                place = make()
+            finally:
+                with self._display.lock:
+                    self.places += [place] if place else []
+                    self.expected -= 1
+
+        with self._display.lock:
+            self.expected += 1
+        self.spawn(join)
+
+    # --- turns ------------------------------------------------------------------------------------
+
+    def take_turn(self) -> None:
+        """Wait a moment for news, report it, and begin the new duties. Raises Problem."""
+        is_eager = time.monotonic() < self._eager_until_s
+        self._news.wait(_EAGER_TURN_SECONDS if is_eager else _TURN_SECONDS)
+        self._news.clear()
+        with self._display.lock:
+            places = list(self.places)
+            turn = SweepTurn(
+                self._sweep.launch.packer.shipment.scope.root,
+                self._sweep.cores,
+                len(self.items),
+                self._home_only,
+                bool(self.expected),
+                tuple(map(_take_news, places)),
+            )
+        if self.is_over.is_set():
+            return
+        response = self._send(turn)
+        if any(place.sale for place in places):
+            self._link.connect()  # after the node's restart, this resumes the arrays' purchases
+        for place, duties in zip(places, response.places, strict=True):
+            self._begin_duties(place, duties)
+        if response.is_finished:
+            self.is_over.set()
+
+    def _send(self, turn: SweepTurn) -> SweepDuties:
+        try:
+            return self._link.call_patiently(routes.SWEEP_TURN, turn, prefix=self._link.job)
+        except Problem as problem:
+            if problem.status not in (404, 405) or self.runs_by_location:
+                raise
+            detail = "the running node has an older release, which cannot place these inputs"
+            raise Problem("unexpected-answer", detail, remedy="restart the node") from None
+
+    def _begin_duties(self, place: Place, duties: PlaceDuties) -> None:
+        place.duties = duties
+        starts = [run for run in duties.to_start if (False, run) not in place.taken]
+        fetches = [run for run in duties.to_fetch if (True, run) not in place.taken]
+        place.taken = {(False, x) for x in duties.to_start} | {(True, x) for x in duties.to_fetch}
+        if place.sale and (starts or fetches):
+            self._eager_until_s = time.monotonic() + _EAGER_SECONDS
+        if starts:
+            place.start(starts)
+        for run in fetches:
+            place.fetch(run)
+        if duties.waits and place.sale:
+            self._display.show_progress(f"{place.name}: {duties.waits}")
+        if duties.remark:
+            self._display.print_status_once(
+                f"{place.name}: {duties.remark}; other machines take over"
+            )
+
+    def has_idle_elsewhere(self, place: Place) -> bool:
+        return any(other.duties.is_idle for other in self.places if other is not place)
+
+    # --- for the places' threads ------------------------------------------------------------------
+
+    def note_sent(self, place: Place, runs: Sequence[SweepRun]) -> None:
+        with self._display.lock:
+            place.sent += runs
+        self._news.set()
+
+    def carry_out(self, place: Place, run: SweepRun, work: Work) -> None:
+        """Have a thread do the work for one input, print its output, and report its end."""
+        self.spawn(partial(self._carry_out, place, run, work))
+
+    def _carry_out(self, place: Place, run: SweepRun, work: Work) -> None:
+        item = self.items[run.index]
+        with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
+            output = {STDOUT: out, STDERR: errors}
+            try:
+                outcome = work(item, run, output)
+            except (Problem, OSError) as error:
+                self.note_fault(place, run, Outcome(failure=str(error), has_begun=False))
+                return
+            if outcome.is_machines_failure:
+                self.note_fault(place, run, outcome)
+            else:
+                self._finish(place, run, outcome, output)
+
+    def note_fault(self, place: Place, run: SweepRun, outcome: Outcome) -> None:
+        """A machine has failed an input. The node gives it to another, if there is one."""
+        reason = outcome.failure.removeprefix(f"{place.name}: ")
+        with self._display.lock:
+            if not self.is_over.is_set():
+                self.items[run.index].failure = f"{place.name}: {reason}"
+                place.results.append(_make_result(run, replace(outcome, failure=reason)))
+        self._news.set()
+
+    def _finish(self, place: Place, run: SweepRun, outcome: Outcome, output: Output) -> None:
+        item = self.items[run.index]
+        failure = outcome.failure or explain_failure(outcome.exit_code or 0, Report())
+        with self._display.lock:
+            if self.is_over.is_set():
+                return
+            if failure and any(file.seek(0, 2) for file in output.values()):
+                self._display.print_status(f"the output of {item.text}, which has failed:")
+            for stream, file in output.items():
+                file.seek(0)
+                while data := file.read(BATCH_BYTES):
+                    self._display.write(stream, data)
+            self.runs_by_location[place.location] += 1
+            if failure:
+                item.failure = f"{failure}, {place.location}"
+                self.failed += 1
+                self.failing_sellers.update(filter(None, [place.peer]))
+            else:
+                item.has_succeeded = True
+                self.done += 1
+                self._sweep.resume_log.note_success(item.key, item.text)
+            place.results.append(_make_result(run, outcome))
+
+    @contextmanager
+    def stop_if_undelivered(self, item: Item) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:  # further results would be paid for, and lost as well
+            detail = f"the files of {item.text} cannot be written: {error}"
+            self.fatal_error = Problem(
+                "undelivered", detail, remedy="correct that, and add --resume"
+            )
+            self.is_over.set()
+            raise
+
+    def conclude(self, report: Report, outcome: Outcome) -> Outcome:
+        """Add a run's delivery to the job's. The input fails if its files clash with another's."""
+        with self._display.lock:
+            self.report.add(report)
+        return (
+            outcome if outcome.exit_code else replace(outcome, failure=explain_failure(0, report))
+        )
+
+
+def _take_news(place: Place) -> SweepPlace:
+    news = SweepPlace(place.peer, place.sale, place.slots, tuple(place.sent), tuple(place.results))
+    place.sent = []
+    place.results = []
+    return news
+
+
+def _make_result(run: SweepRun, outcome: Outcome) -> SweepResult:
+    return SweepResult(
+        run,
+        outcome.exit_code,
+        outcome.failure.encode(errors="replace").decode()[:_FAILURE_CHARS_MAX],
+        outcome.has_met_limit,
+        outcome.has_begun,
+        min(outcome.run_ms, 1 << 50),
+        min(outcome.memory_bytes, 1 << 50),
+    )

@@ -1,0 +1,258 @@
+"""Starts `econode exec --each --detach`: sends the files, and buys an array at each seller.
+
+The node then hands out the inputs. Nothing runs at home.
+"""
+
+import os
+import time
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import dataclass
+
+from econode.exec import routes, transfer
+from econode.exec.place.candidates import explain_no_seller
+from econode.exec.routes import CANCEL
+from econode.exec.run.remote_command import (
+    CONNECT_TIMEOUT_SECONDS,
+    RemoteCommand,
+)
+from econode.exec.sweeps.notes import NotedInput, SweepNotes
+from econode.exec.sweeps.resume_log import Item, name_topic
+from econode.exec.sweeps.sweep import Sweep, await_array, interrupt_on_termination
+from econode.folders.project import FileChanged
+from econode.formats.commands.manifest import Entry, count_bytes
+from econode.formats.commands.messages import STDOUT
+from econode.formats.commands.queue_messages import WAITING_MAX, ListQueue, QueueListing
+from econode.formats.commands.sweep_rules import deal
+from econode.problem import Problem
+from econode.schemas.commands import CommandBid
+from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepArray, SweepInput, SweepPlan
+from econode.text.quantities import format_count
+
+SPARE_BYTES_MAX = 64_000_000
+"""Every seller gets so much of the last inputs' own files, so that those inputs can move."""
+_POLL_SECONDS = 0.2
+_PINNED_LOSS_MAX = 0.2
+"""A seller with a greater loss is no place for inputs that cannot move. Two witnesses of wrong work
+exceed it."""
+
+
+@dataclass
+class _Share:
+    """One seller's array. `room` is the number of further commands that may wait there."""
+
+    bid: CommandBid
+    command: RemoteCommand
+    room: int
+    common: bytes = b""
+    included: bytes = b""
+    own_manifests: tuple[bytes, ...] = ()
+    is_bought: bool = False
+
+
+class Detacher:
+    """Methods raise Problem or OSError."""
+
+    def __init__(self, sweep: Sweep) -> None:
+        self._sweep = sweep
+        self._launch = sweep.launch
+        self._display = sweep.launch.display
+        self._items = sweep.list_unfinished()
+        self._shares: dict[str, _Share] = {}
+        self._problems: list[Problem] = []
+        self._recipes: dict[Item, bytes] = {}
+
+    def run(self) -> int:
+        launch = self._launch
+        if not self._items:
+            launch.report(done=len(self._sweep.items), failed=0, closed=True)
+            self._display.print_status("all inputs have succeeded before")
+            self._sweep.take_over_followers()
+            self._display.write(STDOUT, f"{launch.job}\n".encode())
+            return 0
+        if (count := len(self._items)) > SWEEP_INPUTS_MAX:
+            detail = f"expected at most {SWEEP_INPUTS_MAX:,} inputs with --detach, got {count:,}"
+            remedy = "give each run several inputs, or leave out --detach"
+            raise Problem("invalid-request", detail, where="--each", remedy=remedy)
+        interrupt_on_termination()
+        self._choose_sellers()
+        self._prepare()
+        try:
+            self._hand_over(self._place())
+            may_be_off = launch.chain is None or launch.chain.announce()
+        except BaseException:  # the arrays would otherwise outlive this command
+            if any(share.is_bought for share in self._shares.values()):
+                with suppress(Problem):  # the first error is the one to report
+                    launch.link.call(CANCEL, prefix=launch.link.job)
+            raise
+        try:
+            self._sweep.take_over_followers()
+        except (Problem, OSError) as error:  # the job runs, so the user needs its id
+            self._display.print_status(
+                f"the jobs after the resumed one still wait for that: {error}"
+            )
+        launch.orders.arrange_absence(may_be_off)
+        return 0
+
+    def _choose_sellers(self) -> None:
+        bids, self._problems = self._sweep.check_sellers()
+        for bid in bids:
+            seller = self._launch.checker.make_seller(bid).with_timeout(CONNECT_TIMEOUT_SECONDS)
+            with self._drop_on_failure(bid.peer):
+                if not self._launch.checker.get_abilities(bid.peer).runs_arrays:
+                    detail = "its release is too old for --each with --detach"
+                    raise seller.make_problem(f"{detail}; its owner can upgrade")
+                entries = seller.ask(ListQueue(is_own_only=True), QueueListing).entries
+                room = max(0, WAITING_MAX - sum(entry.tally.waiting for entry in entries))
+                self._shares[bid.peer] = _Share(bid, RemoteCommand(seller), room)
+        self._require_room()
+
+    @contextmanager
+    def _drop_on_failure(self, peer: str) -> Iterator[None]:
+        try:
+            yield
+        except FileChanged:
+            raise
+        except Problem as problem:
+            self._problems.append(problem)
+            if share := self._shares.pop(peer, None):
+                share.command.cancel()
+
+    def _require_room(self) -> None:
+        if not self._shares:
+            raise explain_no_seller(self._problems, self._sweep.program)
+        for problem in self._problems:
+            self._display.print_status_once(problem.detail)
+        if (room := sum(share.room for share in self._shares.values())) < len(self._items):
+            detail = f"the partners' queues take {room:,} more of your commands"
+            detail += f", and this job has {len(self._items):,}"
+            raise Problem("no-seller", detail, remedy="wait until some have started")
+
+    def _prepare(self) -> None:
+        launch = self._launch
+        sweep = self._sweep
+        launch.packer.prepare([share.bid for share in self._shares.values()])
+        sweep.divide()
+        if unsent := next((item for item in self._items if item.is_local_only), None):
+            detail = f"{unsent.text} is not among the files that are sent"
+            remedy = "--root or --include sends it; see --dry-run"
+            raise Problem("invalid-request", detail, where="--each", remedy=remedy)
+        sweep.announce_hidden_inputs()
+        if launch.chain:
+            launch.chain.prepare(launch.packer.shipment)
+        baseline = launch.packer.shipment.baseline
+        notes = SweepNotes(
+            os.getcwdb(),
+            name_topic(launch.options, launch.consent.token),
+            inputs=list(map(self._note_input, self._items)),
+            common=list(sweep.division.common) if sweep.division.hides_inputs else None,
+            held_sets=dict(baseline.held_sets),
+        )
+        baseline.save(launch.packer.shipment.project.history, launch.job)
+        notes.save(launch.packer.shipment.project.history, launch.job)
+
+    def _note_input(self, item: Item) -> NotedInput:
+        fingerprint = self._sweep.resume_log.fingerprint(item.text)
+        own = [entry.path for entry in self._list_own(item)]
+        return NotedInput(item.number, os.fsencode(item.text), item.key, fingerprint, own)
+
+    def _list_own(self, item: Item) -> Collection[Entry]:
+        return self._sweep.division.get_own(item.path).values()
+
+    def _choose_movable(self) -> set[Item]:
+        movable = set()
+        bytes_left = SPARE_BYTES_MAX
+        for item in reversed(self._items):
+            size = sum(count_bytes(entry.recipe) for entry in self._list_own(item))
+            if size <= bytes_left:
+                bytes_left -= size
+                movable.add(item)
+        return movable
+
+    def _place(self) -> tuple[SweepInput, ...]:
+        """Deal the inputs, and open the arrays. If a seller fails, deal again without it."""
+        movable = self._choose_movable()
+        while True:
+            self._require_room()
+            peers = list(self._shares)
+            weights = [self._weigh(share.bid) for share in self._shares.values()]
+            places = deal(len(self._items), weights, self._list_room(movable))
+            sellers = {item: peers[at] for item, at in zip(self._items, places, strict=True)}
+            for peer, share in list(self._shares.items()):
+                with self._drop_on_failure(peer):
+                    self._upload(share, [x for x in sellers if sellers[x] == peer or x in movable])
+            for share in self._shares.values():
+                if not share.is_bought:
+                    share.is_bought = True
+                    self._sweep.buy_array(share.command, share.bid, share.common, share.included)
+            for peer, share in list(self._shares.items()):
+                with self._drop_on_failure(peer):
+                    await_array(share.command)
+            if list(self._shares) == peers:
+                return tuple(self._describe(x, sellers[x], x in movable) for x in self._items)
+
+    def _list_room(self, movable: set[Item]) -> list[int]:
+        """The most inputs for each seller. The node deals the movable ones again by reputation,
+        but the others stay where their files are sent now."""
+        shares = self._shares.values()
+        reputable = [x.room if x.bid.loss <= _PINNED_LOSS_MAX else 0 for x in shares]
+        if len(movable) < len(self._items) <= sum(reputable):
+            return reputable
+        return [share.room for share in shares]
+
+    def _weigh(self, bid: CommandBid) -> int:
+        """A busy core counts half, since fair turns will give this job a share of it."""
+        count_slots = self._sweep.count_slots
+        return count_slots(bid, bid.cores) + count_slots(bid, bid.free_cores)
+
+    def _upload(self, share: _Share, items: list[Item]) -> None:
+        seller = share.command.seller
+        source = self._launch.packer.shipment.open_chunks
+        share.included = self._launch.packer.upload_surroundings(seller)
+        common = self._sweep.division.common.values()
+        share.common = transfer.upload(seller, common, source, self._display)
+        own = {entry for item in items for entry in self._list_own(item)}
+        files = transfer.upload(seller, own, source, self._display)
+        manifests, recipes = transfer.upload_manifests(seller, map(self._list_own, items))
+        share.own_manifests = files, manifests
+        self._recipes.update(zip(items, recipes, strict=True))
+
+    def _describe(self, item: Item, seller: str, may_move: bool) -> SweepInput:
+        words, variables = self._sweep.encode_command(item)
+        return SweepInput(words, tuple(variables.items()), self._recipes[item], seller, may_move)
+
+    def _hand_over(self, planned: tuple[SweepInput, ...]) -> None:
+        """Give the node the plan, and wait until the sellers have stored every input."""
+        launch = self._launch
+        link = launch.link
+        arrays = tuple(
+            SweepArray(peer, x.command.run, tuple({x.common, x.included, *x.own_manifests}))
+            for peer, x in self._shares.items()
+        )
+        plan = SweepPlan(
+            launch.packer.shipment.scope.root,
+            self._sweep.cores,
+            arrays,
+            planned,
+            launch.options.may_retry,
+        )
+        shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
+        self._sweep.resume_log.note_detached(link.job)
+        while shown.moving:
+            left = format_count(len(shown.moving), "input")
+            self._display.show_progress(f"waiting until the partners have {left} more")
+            time.sleep(_POLL_SECONDS)
+            shown = link.call_patiently(routes.SWEEP, prefix=link.job)
+        if sum(len(part.inputs) for part in shown.parts) < len(planned):
+            raise Problem("seller-failed", f"a partner has refused inputs: {shown.reason}")
+        for part in shown.parts:
+            share = self._shares[part.seller]
+            if problem := share.command.find_problem():
+                raise problem
+            if not part.inputs:  # it only stands by for inputs that move
+                continue
+            rate = 3_600 * share.bid.rate * self._sweep.cores
+            price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
+            where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"
+            self._display.print_status(f"job {launch.job} runs {where}, {price}")
+            launch.checker.announce_limits(share.command.seller)

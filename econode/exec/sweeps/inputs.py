@@ -1,0 +1,220 @@
+"""Reads the inputs of `econode exec --each`, and fills them into the command."""
+
+import difflib
+import glob
+import os
+import re
+import sys
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
+from types import MappingProxyType
+from typing import NamedTuple
+
+from econode.exec.sweeps.tables import COLUMN_NUMBER, Row, parse_table, split_names
+from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER
+from econode.project.secret_files import to_utf8
+
+_BRACED = re.compile(r"(?<!\$)\{([^{}]*)\}")
+"""Matches a word in braces, but not the shell's own ${word}."""
+_SHELL_SYNTAX = r"""\\.|\$\(|['"`()]"""
+"""Matches an escaped character, `$(`, a quote or a parenthesis."""
+_VARIABLES = {
+    "": "ECONODE_INPUT",
+    ".": "ECONODE_INPUT_ROOT",
+    "/": "ECONODE_INPUT_NAME",
+    "//": "ECONODE_INPUT_FOLDER",
+    "/.": "ECONODE_INPUT_STEM",
+    "#": "ECONODE_INPUT_NUMBER",
+}
+_SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
+_SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
+"""Matches shell options that end with -c, such as `-ec` or `-o pipefail -c`."""
+_QUOTING_HINT = "put a pattern in quotes, as in --each '*.csv'"
+_NO_COLUMNS: Mapping[str, str] = MappingProxyType({})
+_SIMILARITY_MIN = 0.75
+"""The `difflib` ratio from which a word in braces counts as a misspelled column name."""
+
+
+class Input(NamedTuple):
+    """One input of `--each`: a line, a path, or a row of a table."""
+
+    text: str
+    """The value of {}, and the input's name in messages and for --resume."""
+    columns: Mapping[str, str]
+    """The row's values by "1", "2", ... and by header name. Empty without --columns."""
+
+
+def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> list[Input]:
+    """The lines or rows of a file or of standard input (-), or the matches of a pattern.
+
+    Raises Problem.
+    """
+    if "--" in argv and os.path.isfile(argv[0]) and not os.access(argv[0], os.X_OK):
+        remedy = "give --columns one CSV or TSV file" if has_columns else _QUOTING_HINT
+        raise Problem("invalid-request", "the shell has expanded the pattern", remedy=remedy)
+    is_file = source == "-" or (os.path.exists(source) and not os.path.isdir(source))
+    if has_columns:
+        if not is_file:
+            raise _make_missing_table_problem(source)
+        name = "standard input" if source == "-" else source
+        rows = parse_table(_read_bytes(source), name, _list_braced_words(argv))
+        return [Input(row.format_line(), row) for row in rows]
+    if is_file:
+        data = to_utf8(_read_bytes(source))
+        if b"\0" in data:
+            detail = f"expected lines of text in {source}, got binary data"
+            raise Problem("invalid-request", detail, remedy=_QUOTING_HINT)
+        texts = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
+    else:
+        matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
+        paths = (path for path in matches if RESULTS_FOLDER not in Path(path).parts[:-1])
+        texts = [f"./{path}" if path.startswith("-") else path for path in paths]
+    if not texts:
+        detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
+        raise Problem("no-input", detail, where="--each")
+    return [Input(text, _NO_COLUMNS) for text in texts]
+
+
+def fill_placeholders(
+    argv: Sequence[str], text: str, number: int, columns: Mapping[str, str] = _NO_COLUMNS
+) -> tuple[list[str], dict[str, str]]:
+    """The command for one input, and its variables. Without placeholders, the input is appended."""
+    name = os.path.basename(text.rstrip("/"))
+    values = {
+        "": text,
+        ".": os.path.splitext(text)[0],
+        "/": name,
+        "//": os.path.dirname(text.rstrip("/")) or ".",
+        "/.": os.path.splitext(name)[0],
+        "#": str(number),
+    }
+    values = {**columns, **values}
+    variables = {**_name_column_variables(columns), **_VARIABLES}
+    used = [key for key in _list_braced_words(argv) if key in columns]
+    keys = "|".join(map(re.escape, [*_VARIABLES, *used]))
+    placeholder = re.compile(rf"(?<!\$)\{{({keys})\}}")
+    words = argv if any(map(placeholder.search, argv)) else [*argv, "{}"]
+    filled = []
+    for index, word in enumerate(words):
+        if not _precedes_shell_script(words[:index]):
+            filled.append(placeholder.sub(lambda match: values[match[1]], word))
+        elif word == "{}" and not columns:
+            filled.append('eval "$ECONODE_INPUT"')  # each line is itself a command
+        else:
+            filled.append(_refer_to_variables(word, placeholder, variables))
+    return filled, {variables[key]: value for key, value in values.items()}
+
+
+def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) -> list[str]:
+    """Lines that tell the user how the table was read, and which placeholders stay unfilled."""
+    if not inputs:
+        return []
+    words = _list_braced_words(argv)
+    text, columns = inputs[0]
+    if not has_columns:
+        fields = split_names(text)
+        unfilled = [word for word in words if COLUMN_NUMBER.fullmatch(word) or word in fields]
+        return [
+            f"{{{word}}} stays as it is; --columns reads the inputs as a table and fills it"
+            for word in unfilled
+        ]
+    header = [key for key in columns if not COLUMN_NUMBER.fullmatch(key)]
+    notes: Sequence[str] = []
+    if isinstance(columns, Row):  # a short first row lacks some names
+        header = [key for key in columns.layout.numbers if not COLUMN_NUMBER.fullmatch(key)]
+        notes = columns.layout.notes
+    unknown = [word for word in words if word not in columns]
+    return [
+        _describe_header(header, words, text),
+        *notes,
+        *_list_misspellings(unknown, header or columns.values()),
+    ]
+
+
+def _read_bytes(source: str) -> bytes:
+    try:
+        return sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes()
+    except OSError as error:
+        detail = f"expected a readable file, got {source!r}: {error.strerror}"
+        raise Problem("no-input", detail, where="--each", remedy="check its permissions") from None
+
+
+def _make_missing_table_problem(source: str) -> Problem:
+    expected = "expected a CSV or TSV file for --columns"
+    if any(character in source for character in "*?["):
+        remedy = "name one file, or leave out --columns to run the command for each match"
+        return Problem("invalid-request", f"{expected}, got the pattern {source!r}", remedy=remedy)
+    found = "is a folder" if os.path.isdir(source) else "does not exist"
+    detail = f"{expected}, got {source!r}, which {found}"
+    return Problem("no-input", detail, where="--each", remedy="name a file, or - to read a pipe")
+
+
+def _list_braced_words(argv: Sequence[str]) -> list[str]:
+    """The distinct words in braces that could name a column, in the command's order."""
+    words = (word for argument in argv for word in _BRACED.findall(argument))
+    return [word for word in dict.fromkeys(words) if word not in _VARIABLES]
+
+
+def _name_column_variables(columns: Mapping[str, str]) -> dict[str, str]:
+    """The environment variable of each column. A name shares the variable of its number."""
+    numbers = columns.layout.numbers if isinstance(columns, Row) else {}
+    return {key: f"ECONODE_COLUMN_{number}" for key, number in numbers.items()}
+
+
+def _describe_header(header: Sequence[str], words: Sequence[str], first_text: str) -> str:
+    """The hint that says whether the first row is a header, and how to get the other reading."""
+    if not header:
+        return (
+            f"the first row was taken as an input, not as a header: {first_text[:80]}; "
+            "if it is a header, use one of its fields as {name}, or remove the row"
+        )
+    taken = f"the first row was taken as a header: {', '.join(header)}"
+    if any(word in header for word in words):
+        return taken
+    return f"{taken}; to run it as an input, add a row of names above it and use one as {{name}}"
+
+
+def _list_misspellings(words: Sequence[str], names: Iterable[str]) -> list[str]:
+    """A hint for each word in braces that names no column, but resembles a name."""
+    by_folded = {name.casefold(): name for name in names}
+    return [
+        f"{{{word}}} names no column and stays as it is; did you mean {{{by_folded[match]}}}?"
+        for word in words
+        for match in difflib.get_close_matches(word.casefold(), by_folded, 1, _SIMILARITY_MIN)
+    ]
+
+
+def _precedes_shell_script(before: Sequence[str]) -> bool:
+    """Whether these words end in a shell with only options, one of which is -c."""
+    shells = [index for index, word in enumerate(before) if os.path.basename(word) in _SHELLS]
+    options = " ".join(before[shells[-1] + 1 :]) if shells else ""
+    return _SHELL_OPTIONS.fullmatch(options) is not None
+
+
+def _refer_to_variables(
+    script: str, placeholder: re.Pattern[str], variables: Mapping[str, str]
+) -> str:
+    """Replace a shell script's placeholders with references to environment variables. A shell never
+    runs a variable's value, whatever quotes and dollars it holds."""
+    closers = [""]  # the character that ends each open quote or substitution
+
+    def rewrite(match: re.Match[str]) -> str:
+        token = match[0]
+        closer = closers[-1]
+        if match[1] is not None:
+            reference = f"${{{variables[match[1]]}}}"
+            if closer == '"':
+                return reference
+            if closer == "'":  # close the single quotes, and reopen them afterwards
+                return f"'\"{reference}\"'"
+            return f'"{reference}"'
+        if token == closer or (closer == "'" and token == "\\'"):
+            closers.pop()
+        elif closer != "'" and token in ("$(", "`"):
+            closers.append(")" if token == "$(" else token)
+        elif closer not in ("'", '"') and token in ("'", '"', "("):
+            closers.append(")" if token == "(" else token)
+        return match[0]
+
+    return re.sub(f"{placeholder.pattern}|{_SHELL_SYNTAX}", rewrite, script, flags=re.DOTALL)

@@ -1,0 +1,184 @@
+"""Delivers the files of a detached `--each`.
+
+Only inputs that have ended are delivered, and each once, since their lines may be merged.
+"""
+
+import os
+from collections.abc import Collection, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
+from dataclasses import replace
+from functools import partial
+
+from econode.exec import routes
+from econode.exec.display import shorten
+from econode.exec.launch import describe_cost
+from econode.exec.link import Link, Seller
+from econode.exec.routes import SHOW
+from econode.exec.run.remote_command import (
+    CONNECT_TIMEOUT_SECONDS,
+    RemoteCommand,
+)
+from econode.exec.sweeps.notes import (
+    TRANSFERS_AT_ONCE,
+    explain_failure,
+    load_failures,
+    load_notes,
+    note_failure,
+)
+from econode.exec.sweeps.resume_log import ResumeLog
+from econode.folders.baseline import note_delivered
+from econode.folders.delivery import Delivery
+from econode.folders.inheriting import load_start, note_left
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.formats.commands import messages
+from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Done, Outcome, Poll, Progress
+from econode.problem import Problem
+from econode.schemas.jobs import JobShown
+from econode.schemas.sweeps import SweepPart, SweepReceipt
+
+_POLLS_AT_ONCE = 128
+_LOST = Outcome(failure="the partner no longer has it")
+
+
+def poll_part(
+    seller: Seller, part: SweepPart, skipped: Collection[int], offset: int
+) -> Iterator[tuple[int, RemoteCommand, Progress]]:
+    """Yield each input's index, run and progress, without a round trip for each."""
+    runs = {x: run for x, run in zip(part.inputs, part.runs, strict=True) if x not in skipped}
+    requests = (messages.encode(Poll(run, offset)) for run in runs.values())
+    responses = seller.ask_all(requests, Progress, _POLLS_AT_ONCE)
+    for index, progress in zip(runs, responses, strict=True):
+        command = RemoteCommand(seller, runs[index])
+        yield index, command, command.poll(offset) if progress.is_withheld else progress
+
+
+def _has_exit_code(progress: Progress) -> bool:
+    return progress.outcome is not None and progress.outcome.exit_code is not None
+
+
+class SweepFetch:
+    """One `job fetch`. `problems` are those of single sellers. Methods raise Problem or OSError."""
+
+    def __init__(self, link: Link, job: JobShown, project: Project) -> None:
+        self._link = link
+        self._job = job
+        self._id = shorten(job.id)
+        self._project = project
+        self._history = project.history
+        self._notes = load_notes(self._history, self._id)
+        self._failures: dict[int, str] = {}
+        """Why each fetched input has failed; empty for a success."""
+        baseline, self._inherited = load_start(project, self._id)
+        self._baseline = replace(baseline, held_sets=self._notes.held_sets)
+        self._resume_log = ResumeLog(self._notes.working_folder, self._notes.resume_topic)
+        self.report = Report()
+        self.problems: list[Problem] = []
+
+    def run(self) -> str:
+        """Deliver the new results, and list the failed inputs. Returns the job's state in words."""
+        with closing(self._resume_log), self._history.lock("fetching"):
+            self._failures = load_failures(self._history, self._id)
+            if not self._baseline.is_delivered:
+                self._fetch_all()
+            left = len(self._notes.inputs) - len(self._failures)
+            has_all = not (self._job.state == "running" or self.problems)
+            if not left or has_all or self._job.state == "cancelled":
+                self._resume_log.note_fetched(self._job.id)
+            if not (left or self._baseline.is_delivered):
+                receipt = SweepReceipt(sum(not text for text in self._failures.values()))
+                self._link.call(routes.SWEEP_RECEIPT, receipt, prefix=self._job.id)
+                note_delivered(self._history, self._id)
+        return self._summarize(0 if self._baseline.is_delivered else left)
+
+    def _summarize(self, left: int) -> str:
+        failed = sorted(index for index, failure in self._failures.items() if failure)
+        for index in failed:
+            text = os.fsdecode(self._notes.inputs[index].text)
+            self._link.display.report_failed_input(text, self._failures[index])
+        job = self._link.call(SHOW, prefix=self._job.id)
+        for note in job.notes:
+            self._link.display.print_status_once(self._link.name_peers_in(note))
+        line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
+        if left:
+            return f"{line}, {left} still to come, {describe_cost(job)} so far"
+        self._link.display.summary.running = False
+        self._link.display.summary.exit_code = 1 if failed else 0
+        remedy = " (--resume runs only the failed inputs)" if failed else ""
+        return f"{line}{remedy}, {describe_cost(job)}"
+
+    def _fetch_all(self) -> None:
+        shown = self._link.call(routes.SWEEP, prefix=self._job.id)
+        placed = set(shown.moving).union(*(part.inputs for part in shown.parts))
+        for index in set(range(len(self._notes.inputs))) - placed:
+            self._note(index, f"no partner took it: {shown.reason}")
+        for part in shown.parts:
+            try:
+                self._fetch_part(part)
+            except Problem as problem:
+                self.problems.append(problem)
+
+    def _fetch_part(self, part: SweepPart) -> None:
+        seller = self._link.make_seller(part.seller).with_timeout(CONNECT_TIMEOUT_SECONDS)
+        polls = list(poll_part(seller, part, self._failures, OFFSET_PAST_LOG_END))
+        # A run may have ended only because the node has just moved its input.
+        shown = self._link.call(routes.SWEEP, prefix=self._job.id, first=0)
+        current = {run for each in shown.parts for run in each.runs}
+        # If a machine has failed an input, the node may yet give that to another.
+        undecided = {x.index for x in shown.inputs if x.state in ("waiting", "running")}
+        if self._job.state == "running":
+            undecided |= {x.index for x in shown.inputs if x.state == "unknown"}
+        polls = [x for x in polls if x[0] not in undecided or _has_exit_code(x[2])]
+        deliver = partial(self._deliver, seller.is_trusted())
+        pool = ThreadPoolExecutor(TRANSFERS_AT_ONCE)
+        try:
+            deliveries = [
+                pool.submit(deliver, index, command, progress.outcome or _LOST)
+                for index, command, progress in polls
+                if command.run in current and (progress.outcome or not progress.is_known)
+            ]
+            for delivery in deliveries:
+                delivery.result()
+                count = f"{len(self._failures)} of {len(self._notes.inputs)}"
+                self._link.display.show_progress(f"fetched {count} inputs")
+        finally:
+            pool.shutdown(cancel_futures=True)
+
+    def _deliver(
+        self, is_trusted: bool, index: int, command: RemoteCommand, outcome: Outcome
+    ) -> None:
+        seller = command.seller
+        if outcome.exit_code is None:
+            self._note(index, f"{outcome.failure}, at {seller.name}")
+            if outcome is not _LOST:  # waiting keeps thousands of requests from piling up
+                seller.ask(messages.Fetched(command.run), Done)
+            return
+        noted = self._notes.inputs[index]
+        baseline = self._baseline
+        if self._notes.common is not None:
+            baseline = baseline.narrow([*self._notes.common, *noted.own, *self._inherited])
+        is_unchanged = self._resume_log.fingerprint(noted.text) == noted.fingerprint
+        run = Run(self._id, seller.peer, is_trusted, baseline, str(noted.number))
+        delivery = Delivery(self._project, run)
+        # After a broken fetch, a merged file would count as this run's own, and be replaced.
+        delivery.close()
+        try:
+            report = command.fetch(outcome, delivery, None)
+        except Problem as problem:
+            command.poll(OFFSET_PAST_LOG_END)  # raises if the seller fails all inputs
+            self.problems.append(problem)
+            return
+        failure = explain_failure(outcome.exit_code, report)
+        if not outcome.exit_code:
+            note_left(self._history, self._id, command.changes)
+        self._note(index, failure and f"{failure}, at {seller.name}")
+        if is_unchanged and not failure:
+            self._resume_log.note_success(noted.key, noted.text)
+        with self._link.display.lock:
+            self.report.add(report)
+
+    def _note(self, index: int, failure: str) -> None:
+        note_failure(self._history, self._id, index, failure)
+        self._failures[index] = failure

@@ -1,0 +1,227 @@
+"""The sellers of an attended sweep: the command sends them its inputs, and fetches the results."""
+
+import queue
+import threading
+import time
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from econode.exec import transfer
+from econode.exec.link import Seller
+from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.sweeps.attendance import Attendance, Output, Place
+from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
+from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.sweep import Sweep, await_array
+from econode.formats.commands.manifest import Entry, count_bytes
+from econode.formats.commands.messages import Done, Outcome
+from econode.formats.commands.queue_messages import Add, Member
+from econode.formats.commands.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
+from econode.formats.commands.system_messages import WAITS_FOR_FILE
+from econode.problem import Problem
+from econode.schemas.commands import CommandBid
+from econode.schemas.sweeps import SweepRun
+from node.features.pooling.exec.commands.local_runs import LocalRuns
+
+if TYPE_CHECKING:
+    from econode.exec.checks.sampler import Sampler
+
+_BATCH_BYTES = 4 << 20
+_BATCH_INPUTS = 16
+"""Inputs go together up to these limits. So a large one does not hold up the start of others."""
+
+
+@dataclass(frozen=True)
+class SentFiles:
+    """What a seller has of the project: the `common` entries, and the recipes of two manifests."""
+
+    common: Collection[Entry]
+    manifest: bytes
+    included: bytes
+    unsent: set[bytes]
+
+
+class SellerPlace(Place):
+    def __init__(
+        self,
+        sweep: Sweep,
+        attendance: Attendance,
+        local: LocalRuns,
+        bid: CommandBid,
+        files: SentFiles,
+        sampler: "Sampler | None",
+    ) -> None:
+        self._bid = bid
+        self._sampler = sampler
+        self._seller = sweep.launch.checker.make_seller(bid)
+        super().__init__(bid.peer, self._seller.name, 0)
+        self._sweep = sweep
+        self._launch = sweep.launch
+        self._attendance = attendance
+        self._local = local
+        self._files = files
+        self._transfers = threading.Semaphore(TRANSFERS_AT_ONCE)
+        self.follow_bid(bid)
+
+    def follow_bid(self, bid: CommandBid) -> None:
+        """Set the `slots` by the seller's latest bid."""
+
+    def finish(self) -> None:
+        """End the sale, and wait for its bill. Call this once no input is left."""
+
+    def _make_seller(self) -> Seller:
+        """For one input's requests, which give up once the seller is long gone and another idle."""
+        began_s = time.monotonic()
+
+        def give_up(unreachable_s: float) -> None:
+            ran_s = time.monotonic() - began_s - unreachable_s
+            is_overdue = unreachable_s >= max(ATTENDED_UNREACHABLE_SECONDS_MIN, ran_s)
+            attendance = self._attendance
+            if attendance.is_over.is_set() or (is_overdue and attendance.has_idle_elsewhere(self)):
+                raise self._seller.make_problem(UNREACHABLE)
+            self._seller.link.display.show_progress(f"waiting for {self.name}")
+
+        return replace(self._seller, on_unreachable=give_up)
+
+    def _list_own(self, item: Item) -> Collection[Entry]:
+        return self._sweep.division.get_own(item.path).values()
+
+    def _send_again_if_suspect(self, seller: Seller) -> None:
+        if self.duties.is_suspect:  # it may have lost the files
+            self._launch.packer.upload_surroundings(seller)
+            transfer.upload(seller, self._files.common, self._local.open_chunks, None)
+
+    def _show_wait(self, phase: str) -> None:
+        if phase.startswith(WAITS_FOR_FILE):
+            self._seller.link.display.show_phase(self.name, phase)
+
+    def _deliver(
+        self, item: Item, command: RemoteCommand, sale: RemoteCommand, output: Output
+    ) -> Outcome:
+        """Follow a run to its end, and deliver its files if it has an exit code."""
+        outcome = command.follow(lambda stream, data: output[stream].write(data), self._show_wait)
+        assert outcome is not None
+        if outcome.exit_code is None:
+            command.release()
+            if outcome.is_machines_failure and (problem := sale.find_problem()):
+                return msgspec.structs.replace(outcome, failure=str(problem))  # such as the budget
+            return outcome
+        if self._sampler is not None and self._sampler.draws(self._bid.peer):
+            unsent = self._files.unsent
+            checked = self._sampler.check(item, self._bid, unsent, command, outcome, output)
+            return self._attendance.conclude(*checked)
+        baseline = self._sweep.make_baseline(item, self._files.unsent)
+        with self._transfers, self._attendance.stop_if_undelivered(item):
+            delivery = self._launch.make_delivery(command.seller, baseline, str(item.number))
+            report = command.fetch(outcome, delivery, None)
+        return self._attendance.conclude(report, outcome)
+
+
+class ArrayPlace(SellerPlace):
+    """A seller with a queue. It gets one array, which ends with this command."""
+
+    def open(self, bid: CommandBid) -> None:
+        """Buy the array. Raises Problem."""
+        self._array = RemoteCommand(self._make_seller())
+        self._sweep.buy_array(self._array, bid, self._files.manifest, self._files.included)
+        try:
+            await_array(self._array)
+        except Problem:
+            self._array.cancel()
+            raise
+        self.sale = self._array.run
+        self._unsent = queue.SimpleQueue[SweepRun]()
+        self._attendance.spawn(self._keep_sending)
+
+    def follow_bid(self, bid: CommandBid) -> None:
+        self.slots = self.slots or self._sweep.count_slots(
+            bid, bid.cores
+        )  # its sale has that width
+
+    def start(self, runs: Sequence[SweepRun]) -> None:
+        for run in runs:
+            self._unsent.put(run)
+
+    def _keep_sending(self) -> None:
+        """One thread sends all inputs, so the seller's queue has them in the node's order."""
+        while True:
+            batch = [self._unsent.get()]
+            while self._may_grow(batch) and not self._unsent.empty():
+                batch.append(self._unsent.get())
+            try:
+                self._send(batch)
+            except (Problem, OSError) as error:
+                cause = self._array.find_problem() or error
+                for run in batch:
+                    failed = Outcome(failure=str(cause), has_begun=False)
+                    self._attendance.note_fault(self, run, failed)
+            else:
+                self._attendance.note_sent(self, batch)
+
+    def _may_grow(self, batch: Sequence[SweepRun]) -> bool:
+        items = (self._attendance.items[run.index] for run in batch)
+        size = sum(count_bytes(entry.recipe) for item in items for entry in self._list_own(item))
+        return len(batch) < _BATCH_INPUTS and size < _BATCH_BYTES
+
+    def _send(self, batch: Sequence[SweepRun]) -> None:
+        seller = self._make_seller()
+        self._send_again_if_suspect(seller)
+        items = [self._attendance.items[run.index] for run in batch]
+        own = {entry for item in items for entry in self._list_own(item)}
+        transfer.upload(seller, own, self._local.open_chunks, None)
+        _, recipes = transfer.upload_manifests(seller, map(self._list_own, items))
+        members = tuple(
+            Member(run.id, *self._sweep.encode_command(item), recipe)
+            for run, item, recipe in zip(batch, items, recipes, strict=True)
+        )
+        if not seller.ask(Add(self._array.run, members, is_last=False), Done).is_taken:
+            raise seller.make_problem("it no longer has this job")
+
+    def fetch(self, run: SweepRun) -> None:
+        self._attendance.carry_out(self, run, self._fetch)
+
+    def _fetch(self, item: Item, run: SweepRun, output: Output) -> Outcome:
+        command = RemoteCommand(self._make_seller(), run.id, will_fetch=True)
+        return self._deliver(item, command, self._array, output)
+
+    def finish(self) -> None:
+        with suppress(Problem):  # the end of this command cancels the array, too
+            if self.duties.is_open:
+                self._seller.with_timeout(0).ask(Add(self._array.run, (), is_last=True), Done)
+                self._array.await_bill()
+
+
+class OldSellerPlace(SellerPlace):
+    """A seller of release 0.4.0. It has no queue, so each input is bought for a free core."""
+
+    def follow_bid(self, bid: CommandBid) -> None:
+        running = len(self.duties.to_start)
+        cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
+        self.slots = max(0 if self._local.slots else 1, self._sweep.count_slots(bid, cores))
+
+    def start(self, runs: Sequence[SweepRun]) -> None:
+        for run in runs:
+            self._attendance.carry_out(self, run, self._run)
+
+    def _run(self, item: Item, run: SweepRun, output: Output) -> Outcome:
+        seller = self._make_seller()
+        with self._transfers:
+            self._send_again_if_suspect(seller)
+            own = transfer.upload(seller, self._list_own(item), self._local.open_chunks, None)
+        order = self._launch.orders.make_order(
+            seller,
+            *self._sweep.fill_command(item),
+            manifests=(self._files.manifest, own),
+            included=self._files.included,
+            is_one_of_many=True,
+        )
+        command = RemoteCommand(seller, run.id)
+        command.buy(order, self._sweep.cores, self._launch.options)
+        try:
+            return self._deliver(item, command, command, output)
+        finally:
+            command.cancel()

@@ -1,0 +1,1 @@
+"""Runs further commands in the container of a running job or a workspace."""

@@ -1,0 +1,242 @@
+"""Runs further commands in a running job. In a workspace, edits go first and results come after."""
+
+import os
+import secrets
+import signal
+import threading
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from functools import partial
+
+from msgspec.structs import replace
+
+from econode.exec import transfer
+from econode.exec.deliver.reporter import Reporter, choose_exit_code
+from econode.exec.display import Display, shorten
+from econode.exec.link import Seller
+from econode.exec.path_names import PathNames
+from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
+from econode.folders.chunking import cut_bytes
+from econode.folders.placing import Report
+from econode.folders.project import FileChanged
+from econode.folders.workspace_files import Edits, WorkspaceFiles
+from econode.formats.commands import manifest, messages
+from econode.formats.commands.messages import ENCLOSED_BYTES_MAX, Done
+from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress
+from econode.pool.termination import start_thread
+from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER, Omission
+
+_ATTEMPTS_MAX = 4
+_UNNAMED = (Omission.EDITOR, Omission.IGNORED, Omission.ENVIRONMENT)
+
+
+@dataclass(frozen=True)
+class StepOptions:
+    """`read_input` waits for the next part of standard input, which is empty at the end."""
+
+    argv: Sequence[str]
+    variables: Mapping[str, str] = field(default_factory=dict)
+    read_input: Callable[[], bytes] | None = None
+    is_merged: bool = False
+
+
+class Step:
+    """One step. `files` are those of a workspace. Methods raise Problem or OSError."""
+
+    def __init__(
+        self, command: RemoteCommand, files: WorkspaceFiles | None, display: Display
+    ) -> None:
+        self._command = command
+        self._seller: Seller = command.seller
+        self._files = files
+        self._display = display
+        self._job = shorten(command.seller.link.job)
+        self._number = secrets.randbits(60)
+        self._report = Report()
+        self._turn = 0
+        self._known: bytes | None = None
+        self._is_over = threading.Event()
+
+    def send_signal(self, number: int, timeout_s: float) -> bool:
+        """Whether the signal has reached the step. It does not before the start."""
+        return self._command.send_signal(number, timeout_s, self._number)
+
+    def run(self, options: StepOptions, on_start: Callable[[], None]) -> int:
+        """Returns the step's exit code, or 125 if it has succeeded and a result is lost."""
+        request = StartStep(
+            self._command.run,
+            self._number,
+            tuple(map(os.fsencode, options.argv)),
+            {os.fsencode(name): os.fsencode(x) for name, x in options.variables.items()},
+            has_input=options.read_input is not None,
+            is_merged=options.is_merged,
+        )
+        try:
+            progress = self._start(request)
+            on_start()
+            if options.read_input is not None:
+                start_thread(self._feed, options.read_input)
+            progress = self._follow(progress)
+        except Problem as problem:
+            if problem.detail.endswith(("has ended", "without a step")):
+                problem.remedy = f"its files wait for: econode job fetch {self._job}"
+            raise
+        finally:
+            self._is_over.set()
+        assert progress.exit_code is not None
+        self._display.summary.exit_code = progress.exit_code
+        if self._files is not None:
+            self._finish(self._files, progress)
+        return choose_exit_code(progress.exit_code, self._report)
+
+    def _start(self, request: StartStep) -> StepProgress:
+        if self._files is None:
+            return self._ask_until_started(request)
+        with self._files.lock():
+            for _ in range(_ATTEMPTS_MAX - 1):
+                with suppress(FileChanged):
+                    if progress := self._start_with_edits(self._files, request, is_last=False):
+                        return progress
+                    request = replace(request, overwrites=True)
+            if progress := self._start_with_edits(self._files, request, is_last=True):
+                return progress
+        raise self._seller.make_problem("it refuses the edits")
+
+    def _ask_until_started(self, request: StartStep) -> StepProgress:
+        while not (progress := self._seller.ask(request, StepProgress)).has_started:
+            if not progress.is_known:
+                raise CommandForgotten(self._seller)
+            if progress.conflicts:
+                break
+            if progress.phase:
+                self._display.print_status_once(f"{self._seller.name}: {progress.phase}")
+        return progress
+
+    def _start_with_edits(
+        self, files: WorkspaceFiles, request: StartStep, is_last: bool
+    ) -> StepProgress | None:
+        """None after a conflict. The workspace's versions have then come home, and may be replaced.
+
+        The last attempt also replaces later ones, since some process keeps writing the file.
+        """
+        edits = files.plan()
+        recipe, chunks = self._upload(files, edits)
+        known = None if is_last and request.overwrites else files.read_position()[1]
+        files.note_sending(edits)
+        request = replace(request, edits=recipe, chunks=chunks, known_changes=known)
+        if not (progress := self._ask_until_started(request)).has_started:
+            files.note_refused(edits)
+            self._deliver(files, progress)
+            return None
+        replaced = files.commit(edits)
+        self._turn, self._known = files.read_position()
+        paths = {held.entry.path for held in replaced}
+        self._report.held = [x for x in self._report.held if x.entry.path not in paths] + replaced
+        names = PathNames(os.fsencode(files.project.folder), files.find_working_folder())
+        if replaced:
+            self._display.print_status(
+                f"changed on both sides: {names.summarize(paths)}. The workspace now has your"
+                f" version, and its own is held in {RESULTS_FOLDER}"
+            )
+        self._name_withheld(edits, names)
+        return progress
+
+    def _name_withheld(self, edits: Edits, names: PathNames) -> None:
+        self._display.summary.stayed_home = {
+            os.fsdecode(path): why.name.lower().replace("_", "-")
+            for path, why in sorted(edits.scan.left.items())
+        }
+        if named := {x: why.value for x, why in edits.withheld.items() if why not in _UNNAMED}:
+            self._display.print_status(f"staying here: {names.summarize_reasons(named)}")
+
+    def _upload(self, files: WorkspaceFiles, edits: Edits) -> tuple[bytes, list[bytes]]:
+        """The recipe of the edits, and all their chunks if those can go with the request."""
+        if not edits.entries:
+            return b"", []
+        source = files.open_chunks(edits)
+        recipe, chunks = cut_bytes(manifest.encode_manifest(edits.entries))
+        keys = manifest.list_keys(edits.entries)
+        if manifest.count_bytes(recipe + b"".join(keys)) <= ENCLOSED_BYTES_MAX:
+            return recipe, [*chunks.values(), *source.read(keys)]
+        return transfer.upload(self._seller, edits.entries, lambda _: source, self._display), []
+
+    def _feed(self, read_input: Callable[[], bytes]) -> None:
+        offset = 0
+        with suppress(Problem):  # the step has ended, or its polls report the same
+            while True:
+                data = read_input()
+                request = FeedStep(self._command.run, self._number, offset, data, not data)
+                while not (self._is_over.is_set() or self._seller.ask(request, Done).is_taken):
+                    pass
+                if self._is_over.is_set() or not data:
+                    return
+                offset += len(data)
+
+    def _follow(self, progress: StepProgress) -> StepProgress:
+        offset = 0
+        while True:
+            offset += len(progress.log)
+            for stream, data in messages.split_log(progress.log):
+                self._display.write(stream, data)
+            if progress.exit_code is not None:
+                return progress
+            if progress.phase:
+                self._display.print_status_once(f"{self._seller.name}: {progress.phase}")
+            poll = PollStep(self._command.run, self._number, offset, self._known)
+            progress = self._seller.ask(poll, StepProgress)
+
+    def _finish(self, files: WorkspaceFiles, progress: StepProgress) -> None:
+        with files.lock():
+            # Another step has come between, or the seller could not collect the changes.
+            if files.read_position()[0] != self._turn or progress.changes is None:
+                progress = StepProgress(True, changes=self._command.find_changes(None))
+            self._deliver(files, progress)
+        self._display.summary.folder = files.project.folder
+        if self._report != Report():
+            reporter = Reporter(
+                self._display, files.project, self._job, files.find_working_folder()
+            )
+            self._display.print_status(reporter.describe_changes(self._report))
+            reporter.finish(self._report, may_ask=False)
+
+    def _deliver(self, files: WorkspaceFiles, progress: StepProgress) -> None:
+        recipe = progress.changes
+        if recipe is None or recipe == files.read_position()[1]:
+            return
+        seller = self._seller
+        enclosed = {manifest.make_key(chunk): chunk for chunk in progress.chunks}
+        changes = transfer.download_manifest(seller, recipe, enclosed)
+        download = partial(transfer.download, seller, self._display, enclosed=enclosed)
+        self._report.add(files.deliver(seller.peer, seller.is_trusted(), recipe, changes, download))
+
+
+def run_attended(step: Step, options: StepOptions, display: Display, job: str) -> int:
+    """Run a step on this process's own streams. Its signals, and its end, reach the step."""
+    display.forward_signal = step.send_signal
+    has_started = threading.Event()
+    interrupts = 0
+
+    def on_start() -> None:
+        has_started.set()
+        display.announce_attended(job)
+
+    def on_interrupt(*_: object) -> None:
+        nonlocal interrupts
+        interrupts += 1
+        if interrupts > 1 or not has_started.is_set():
+            raise KeyboardInterrupt
+        start_thread(display.pass_signal, signal.SIGINT)
+
+    previous = {signal.SIGINT: signal.signal(signal.SIGINT, on_interrupt)}
+    for number in (signal.SIGTERM, signal.SIGHUP):
+        previous[number] = signal.signal(number, signal.default_int_handler)
+    try:
+        return step.run(options, on_start)
+    except (KeyboardInterrupt, OSError):
+        display.pass_signal(signal.SIGKILL)
+        raise
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)

@@ -1,0 +1,55 @@
+"""The requests that the buyer's node itself sends to a command's seller."""
+
+from collections.abc import Iterable, Iterator
+from typing import TypeVar
+
+import trio
+
+from econode.exec.link import decode_response
+from econode.formats.commands import messages
+from econode.text.peer_names import format_peer_name
+from identity.keys import parse_peer_id
+from node.features.calls.calls.market import replace_unprintable
+from node.features.pooling.exec.buyer.purchases import CommandPurchases
+from node.features.tasks.jobs.store import Job
+from node.problem import Problem
+
+_T = TypeVar("_T")
+_RETRY_SECONDS = 0.25
+_OUTAGE_SECONDS = 30.0
+
+
+class AskedSeller:
+    """One job's seller. `ask` and `ask_all` are for a thread of trio's. Methods raise Problem."""
+
+    def __init__(self, purchases: CommandPurchases, job: Job, peer: str) -> None:
+        self._purchases = purchases
+        self._job = job
+        self.peer = peer
+        self.key = parse_peer_id(peer)
+
+    async def request(self, request: messages.Request, response_type: type[_T]) -> _T:
+        response = await self._exchange(messages.encode(request))
+        return decode_response(response, response_type, self.make_problem)
+
+    def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
+        return trio.from_thread.run(self.request, request, response_type)
+
+    def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]:
+        for request in requests:
+            response = trio.from_thread.run(self._exchange, request)
+            yield decode_response(response, response_type, self.make_problem)
+
+    async def _exchange(self, request: bytes) -> bytes:
+        deadline = trio.current_time() + _OUTAGE_SECONDS
+        while True:
+            try:
+                return await self._purchases.ask_seller(self.key, self._job, request)
+            except Problem as problem:
+                if problem.type != "seller-away" or trio.current_time() > deadline:
+                    raise
+            await trio.sleep(_RETRY_SECONDS)
+
+    def make_problem(self, detail: str) -> Problem:
+        name = format_peer_name(self.peer, None)
+        return Problem("seller-failed", f"{name}: {replace_unprintable(detail)}", status=502)

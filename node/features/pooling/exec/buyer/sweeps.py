@@ -1,0 +1,417 @@
+"""Stores this account's sweeps, gives each a `Shepherd`, and reports them as jobs."""
+
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from functools import partial
+
+import msgspec
+import trio
+from msgspec.structs import replace
+
+from econode.formats.commands import messages
+from econode.formats.commands.messages import Outcome
+from econode.formats.commands.queue_messages import MEMBERS_AT_ONCE
+from econode.formats.commands.states import RunState
+from econode.schemas.jobs import REASON_CHARS_MAX
+from econode.schemas.sweeps import (
+    SWEEP_INPUTS_MAX,
+    InputShown,
+    InputState,
+    SweepDuties,
+    SweepPart,
+    SweepPlan,
+    SweepShown,
+    SweepTurn,
+)
+from identity.errors import InvalidBytes
+from identity.keys import compute_peer_id
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.market import replace_unprintable
+from node.features.pooling.exec.buyer import turns
+from node.features.pooling.exec.buyer.shepherd import Shepherd, make_key
+from node.features.pooling.exec.channel import Channel
+from node.features.pooling.runs.store import RunStore
+from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.jobs.store import Job
+from node.machine.beat import await_beat
+from node.machine.clock import read_clock_ms
+from node.place import NodeContext
+from node.problem import Problem
+from node.schemas.peer_ids import read_peer_id
+from node.services.direct_scores import DirectScores
+from protocols.runs.placing import FULL_TRUST, compute_trust, deal_by_trust
+from protocols.runs.sweeps import HOME, Array, Ending, SweepRecord
+
+_REPLY_SECONDS = 60.0
+_BATCH_BYTES = messages.MESSAGE_BYTES_MAX // 2
+_PAGE_INPUTS = 250
+_EAGER_SECONDS = 3.0
+_EAGER_STEP_SECONDS = 0.05
+"""An attended sweep is stepped quickly for a while after an input has gone to or left a seller."""
+_SLOW_STEP_SECONDS = 10.0
+_RECORD_LOST = "this node has lost the record of its inputs, probably by a restore; run it again"
+
+
+class Sweeps:
+    """The sweeps of all jobs that the node remembers. Methods for the API raise Problem."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._jobs = node.services[Jobs]
+        self._store = node.services[RunStore]
+        self._shepherds: dict[bytes, Shepherd] = {}
+        self._pages: dict[bytes, dict[int, dict[int, Ending]]] = {}
+        """The endings of attended sweeps, by job and page. Only a changed page is written."""
+        self._eager_until: dict[Array, float] = {}
+        self._wake_ups: dict[Array, trio.Event] = {}
+        self._nursery: trio.Nursery | None = None
+
+    async def load(self) -> None:
+        for kind in ("sweep", "attended"):
+            for _, job, sweep in await self._store.read_all(kind, SweepRecord):
+                self._update_job(self._register(sweep))
+                self._pages[job] = {}
+        for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
+            self._pages.setdefault(job, {})[int(number)] = page
+        if not self._store.is_unreadable:
+            self._cancel_lost()
+
+    def _cancel_lost(self) -> None:
+        """A backup holds a detached sweep's job, but not its record. Without that, nothing of it
+        can be fetched, so it must neither cost nor count as unfetched."""
+        for job in list(self._jobs.list_newest()):
+            record = job.record
+            is_sweep = record.is_detached and record.command is None
+            is_settled = record.is_fetched or record.is_cancelled
+            if is_sweep and not is_settled and record.id not in self._shepherds:
+                record.is_cancelled = True
+                record.report = replace(record.report, reason=_RECORD_LOST)
+                self._jobs.save(job)
+
+    def _register(self, sweep: SweepRecord) -> Shepherd:
+        ask = partial(self._ask, sweep.job)
+        shepherd = Shepherd(
+            sweep, self._store, ask, lambda: read_clock_ms() / 1_000, self._read_trust
+        )
+        self._shepherds[sweep.job] = shepherd
+        return shepherd
+
+    def _read_trust(self, seller: bytes) -> int:
+        return compute_trust(self._node.services[DirectScores].read_verdict(seller).witnesses_ppm)
+
+    def find(self, job: bytes) -> SweepRecord | None:
+        return shepherd.sweep if (shepherd := self._shepherds.get(job)) else None
+
+    def list_unfetched(self) -> list[SweepRecord]:
+        sweeps = (shepherd.sweep for shepherd in self._shepherds.values())
+        return [sweep for sweep in sweeps if not sweep.is_attended and sweep.delivered is None]
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            try:
+                for shepherd in self._shepherds.values():
+                    self._begin_tending(shepherd, shepherd.sweep.arrays)
+                await trio.sleep_forever()
+            finally:
+                self._nursery = None
+
+    def _begin_tending(self, shepherd: Shepherd, arrays: list[Array]) -> None:
+        for array in arrays:
+            if self._nursery is not None and not array.is_direct:
+                self._nursery.start_soon(self._tend, shepherd, array)
+
+    async def _tend(self, shepherd: Shepherd, array: Array) -> None:
+        sweep = shepherd.sweep
+        while self._needs_tending(sweep, array):
+            with suppress(OSError):  # the store's warning reports it
+                await shepherd.step(array)
+            await self._follow_sale(shepherd, array)
+            self._update_job(shepherd)
+            await self._await_next_step(shepherd, array)
+        self._eager_until.pop(array, None)
+        self._wake_ups.pop(array, None)
+        if sweep.has_ended and not any(each.unsent for each in sweep.arrays):
+            self._store.put(("inputs", b"", sweep.job), None)
+
+    def _needs_tending(self, sweep: SweepRecord, array: Array) -> bool:
+        if (job := self._jobs.find(sweep.job)) is None:
+            return False
+        if sweep.is_attended and (job.record.is_cancelled or job.record.report.closed):
+            return False
+        if not array.has_ended:
+            return True
+        if sweep.is_attended:
+            return len(array.inputs) > len(array.undelivered)
+        return sweep.delivered is None and bool(sweep.list_unfinished(array))
+
+    async def _await_next_step(self, shepherd: Shepherd, array: Array) -> None:
+        sweep = shepherd.sweep
+        if not sweep.is_attended:
+            is_idle = sweep.has_ended and not shepherd.views[array].is_reachable
+            await await_beat(_SLOW_STEP_SECONDS if is_idle else 1.0)
+            return
+        await trio.sleep(_EAGER_STEP_SECONDS)
+        if trio.current_time() > self._eager_until.get(array, 0.0) and not array.leaving:
+            with trio.move_on_after(0.5):
+                await self._wake_ups.setdefault(array, trio.Event()).wait()
+        self._wake_ups.pop(array, None)
+
+    async def _follow_sale(self, shepherd: Shepherd, array: Array) -> None:
+        """Notice a sale that this node has cancelled, and cancel one that has lost its inputs."""
+        buyer = self._node.services[Buyer]
+        run = buyer.runs.find(array.sale)
+        if run is not None and run.job != shepherd.sweep.job:  # a token has named another's sale
+            run = None
+        if run is not None and array.is_abandoned and not array.has_ended:
+            with suppress(OSError):  # else a crash could leave its inputs in a cancelled sale
+                await shepherd.save()
+                buyer.runs.cancel(array.sale)
+        if not array.has_ended and (run is None or run.is_cancelled):
+            array.has_ended = True
+            self._store.put(make_key(shepherd.sweep), shepherd.sweep)
+
+    async def _ask(
+        self, job: bytes, seller: bytes, request: messages.Request
+    ) -> messages.Response | None:
+        response: messages.Response | None = None
+        with trio.move_on_after(_REPLY_SECONDS), suppress(Problem, InvalidBytes):
+            data = await self._node.services[Channel].ask(seller, job, messages.encode(request))
+            response = messages.decode(data, messages.Response)
+        return response
+
+    # --- the job ----------------------------------------------------------------------------------
+
+    def _update_job(self, shepherd: Shepherd) -> None:
+        sweep = shepherd.sweep
+        if (job := self._jobs.find(sweep.job)) is None:
+            return
+        placement = shepherd.look()
+        standstills = ((x, placement.explain_standstill(x)) for x in sweep.arrays)
+        reasons = (_name_place(array, reason) for array, reason in standstills if reason)
+        job.part_reason = "; ".join(reasons)[: 4 * REASON_CHARS_MAX]
+        job.remarks = tuple(
+            f"inputs have left {_name_place(array, array.remark)}"
+            for array in sweep.arrays
+            if array.remark
+        )
+        if not sweep.is_attended:  # else the command reports
+            self._report(sweep, job)
+
+    def _report(self, sweep: SweepRecord, job: Job) -> None:
+        record = job.record
+        done, failed = sweep.count_results()
+        skipped = max(0, (record.order.total or 0) - sweep.count)
+        if record.is_cancelled:  # cancelled inputs do not count as failed
+            failed = record.report.failed or 0
+        report = replace(
+            record.report,
+            done=skipped + done,
+            failed=failed,
+            closed=sweep.has_ended,
+            reason=_explain_failures(sweep)[:REASON_CHARS_MAX] if failed else "",
+        )
+        if report != record.report:
+            record.report = report
+            self._jobs.save(job)
+            self._store.put(make_key(sweep), sweep)
+
+    def note_outcome(self, job: bytes, sale: bytes, outcome: Outcome) -> None:
+        """Record the end of a job's call, if that is an array."""
+        if (shepherd := self._shepherds.get(job)) is None:
+            return
+        sweep = shepherd.sweep
+        for array in sweep.arrays:
+            if array.sale == sale and not array.is_abandoned:
+                array.has_ended = True
+                array.tally = outcome.tally or array.tally
+                sweep.reason = outcome.failure or sweep.reason
+        self._store.put(make_key(sweep), sweep)
+        self._update_job(shepherd)
+
+    # --- for the local API ------------------------------------------------------------------------
+
+    async def begin(self, prefix: str, plan: SweepPlan) -> SweepShown:
+        job = self._jobs.get_own(prefix)
+        id_ = job.record.id
+        if id_ not in self._shepherds:
+            self._forget_old()
+            shepherd = self._register(_make_record(id_, plan, self._read_trust))
+            self._store.put(("inputs", b"", id_), msgspec.msgpack.encode(plan.inputs))
+            job.record.is_detached = True
+            job.run_state = RunState.QUEUED
+            self._jobs.save(job)
+            self._begin_tending(shepherd, shepherd.sweep.arrays)
+        await self._save(self._shepherds[id_])
+        await self._jobs.flush()
+        return self.show(prefix)
+
+    async def take_turn(self, prefix: str, turn: SweepTurn) -> SweepDuties:
+        """Take an attending command's news, and say what it must do next."""
+        id_ = self._jobs.get_own(prefix).record.id
+        if id_ not in self._shepherds:
+            self._forget_old()
+            self._register(turns.make_record(id_, turn))
+        shepherd = self._shepherds[id_]
+        sweep = shepherd.sweep
+        known = len(sweep.arrays)
+        changed = turns.apply(shepherd, turn)
+        self._begin_tending(shepherd, sweep.arrays[known:])
+        self._file_endings(sweep)
+        shepherd.look().decide()
+        for array in sweep.arrays:
+            if not array.is_direct and (array in changed or array.leaving):
+                self._eager_until[array] = trio.current_time() + _EAGER_SECONDS
+                self._wake_ups.get(array, trio.Event()).set()
+        duties = turns.list_duties(shepherd)
+        await self._save(shepherd)  # before the command acts on it
+        self._update_job(shepherd)
+        return duties
+
+    def _file_endings(self, sweep: SweepRecord) -> None:
+        pages = self._pages.setdefault(sweep.job, {})
+        for index, ending in sweep.endings.items():
+            number = index // _PAGE_INPUTS
+            pages.setdefault(number, {})[index] = ending
+            self._store.put(("endings", sweep.job, b"%d" % number), pages[number])
+        sweep.endings = {}
+
+    async def _save(self, shepherd: Shepherd) -> None:
+        try:
+            await shepherd.save()
+        except OSError as error:
+            detail = f"the sweep cannot be stored: {error.strerror}"
+            raise Problem(
+                "jobs-not-kept", detail, remedy="see `econode status`", status=507
+            ) from None
+
+    def _forget_old(self) -> None:
+        for id_ in list(self._shepherds):
+            if self._jobs.find(id_) is None:
+                self._store.put(make_key(self._shepherds.pop(id_).sweep), None)
+                self._store.put(("inputs", b"", id_), None)
+                for number in self._pages.pop(id_, {}):
+                    self._store.put(("endings", id_, b"%d" % number), None)
+
+    def _get(self, prefix: str) -> Shepherd:
+        record = self._jobs.get_own(prefix).record
+        if shepherd := self._shepherds.get(record.id):
+            return shepherd
+        detail = f"this node has no record of an --each for job {prefix[:12]}"
+        is_lost = record.report.reason == _RECORD_LOST
+        remedy = (
+            "run it again; no backup holds that record" if is_lost else "see `econode job list`"
+        )
+        raise Problem("not-found", detail, remedy=remedy, status=404)
+
+    def show(self, prefix: str, first: int | None = None) -> SweepShown:
+        """With `first`, it lists the inputs from that index on."""
+        sweep = self._get(prefix).sweep
+        parts = []
+        moving = set[int]() if sweep.has_ended else set(sweep.unplaced)
+        for array in () if sweep.is_attended else sweep.arrays:
+            if not sweep.has_ended:
+                moving.update(array.leaving, *(() if array.has_ended else array.unsent))
+            inputs = tuple(index for index in array.inputs if index not in moving)
+            runs = tuple(map(sweep.compute_run_id, inputs))
+            parts.append(SweepPart(compute_peer_id(array.seller), inputs, runs))
+        reason = replace_unprintable(sweep.reason)
+        listed = () if first is None else tuple(self._list_inputs(sweep, first))
+        return SweepShown(
+            sweep.folder, tuple(parts), tuple(sorted(moving)), reason, sweep.count, listed
+        )
+
+    def _list_inputs(self, sweep: SweepRecord, first: int) -> Iterator[InputShown]:
+        job = self._jobs.find(sweep.job)
+        is_over = job is None or job.record.report.closed or job.record.is_cancelled
+        sellers = [None if x.seller == HOME else compute_peer_id(x.seller) for x in sweep.arrays]
+        under_way: dict[int, tuple[InputState, str | None]] = {}
+        for array, seller in zip(sweep.arrays, sellers, strict=True):
+            waiting = 0 if array.is_direct else array.tally.waiting + sum(map(len, array.unsent))
+            for position, index in enumerate(reversed(sweep.list_unfinished(array))):
+                state: InputState = "waiting" if position < waiting else "running"
+                under_way[index] = "unknown" if is_over or array.has_ended else state, seller
+        pages = self._pages.get(sweep.job, {})
+        for index in range(first, min(sweep.count, first + SWEEP_INPUTS_MAX)):
+            ending = sweep.endings.get(index) or pages.get(index // _PAGE_INPUTS, {}).get(index)
+            if ending is None:
+                unplaced: InputState = "skipped" if is_over else "waiting"
+                yield InputShown(index, *under_way.get(index, (unplaced, None)))
+                continue
+            yield InputShown(
+                index,
+                "done" if ending.is_success else "failed",
+                sellers[ending.array],
+                ending.exit_code,
+                replace_unprintable(ending.failure),
+                ending.is_machines_failure,
+                ending.run_ms or None,
+                ending.memory_bytes or None,
+            )
+
+    def note_fetched(self, prefix: str, done: int) -> SweepShown:
+        shepherd = self._get(prefix)
+        sweep = shepherd.sweep
+        sweep.delivered = min(done, sweep.count)
+        self._store.put(make_key(sweep), sweep)
+        job = self._jobs.get_own(prefix)
+        job.record.is_fetched = True
+        self._jobs.save(job)
+        self._update_job(shepherd)
+        return self.show(prefix)
+
+
+def _name_place(array: Array, text: str) -> str:
+    name = "this machine" if array.seller == HOME else compute_peer_id(array.seller)
+    return f"{name}: {replace_unprintable(text)}"[:REASON_CHARS_MAX]
+
+
+def _explain_failures(sweep: SweepRecord) -> str:
+    """A machine's failure comes first, since the user cannot find it in any input's output."""
+    for ending in sweep.endings.values():
+        if ending.is_machines_failure and not sweep.reason:
+            return _name_place(sweep.arrays[ending.array], ending.failure)
+    hint = f"an input has failed; see `econode job logs {sweep.job.hex()[:12]} --failed`"
+    return replace_unprintable(sweep.reason) or hint
+
+
+def _make_record(job: bytes, plan: SweepPlan, read_trust: Callable[[bytes], int]) -> SweepRecord:
+    arrays = {
+        x.seller: Array(read_peer_id(x.seller, "seller"), x.sale, x.manifests) for x in plan.arrays
+    }
+    shares: dict[str, list[int]] = {seller: [] for seller in arrays}
+    for index, given in enumerate(plan.inputs):
+        if given.seller not in shares:
+            detail = f"expected the seller of an array, got {given.seller[:64]!r}"
+            raise Problem("invalid-request", detail, where="inputs")
+        shares[given.seller].append(index)
+    size = max(len(msgspec.msgpack.encode(given)) for given in plan.inputs)
+    if size > _BATCH_BYTES:
+        detail = f"expected a command of at most {_BATCH_BYTES:,} bytes, got {size:,}"
+        raise Problem("invalid-request", detail, where="inputs")
+    sweep = SweepRecord(
+        job,
+        plan.folder,
+        count=len(plan.inputs),
+        cores=plan.cores,
+        batch_size=min(MEMBERS_AT_ONCE, _BATCH_BYTES // size),
+        arrays=list(arrays.values()),
+        pinned={index for index, given in enumerate(plan.inputs) if not given.may_move},
+        may_repeat=plan.may_retry,
+    )
+    planned = list(shares.values())
+    trusts = [read_trust(array.seller) for array in sweep.arrays]
+    if min(trusts) < FULL_TRUST:
+        planned = _deal_again(planned, trusts, sweep.pinned)
+    for array, inputs in zip(sweep.arrays, planned, strict=True):
+        sweep.assign(array, inputs)
+    return sweep
+
+
+def _deal_again(planned: list[list[int]], trusts: list[int], pinned: set[int]) -> list[list[int]]:
+    """Weigh the command's shares by the reports of wrong work, before any input is sent."""
+    shares = [[index for index in share if index in pinned] for share in planned]
+    movable = sorted(index for share in planned for index in share if index not in pinned)
+    places = deal_by_trust(len(movable), list(map(len, planned)), trusts)
+    for index, place in zip(movable, places, strict=True):
+        shares[place].append(index)
+    return shares

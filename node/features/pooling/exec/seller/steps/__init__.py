@@ -1,0 +1,1 @@
+"""The seller's part of steps and workspaces."""

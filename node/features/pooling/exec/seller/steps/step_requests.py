@@ -1,0 +1,299 @@
+"""Answers a buyer's requests about steps (`econode.formats.commands.steps`), and ends idle
+workspaces."""
+
+import os
+import signal
+from collections import deque
+from collections.abc import Callable
+from contextlib import suppress
+from itertools import accumulate
+
+import trio
+from msgspec.structs import replace
+
+from econode.formats.commands.manifest import Kind
+from econode.formats.commands.messages import Done, Order
+from econode.formats.commands.states import RunState
+from econode.formats.commands.steps import (
+    CONFLICTS_MAX,
+    STEPS_MAX,
+    FeedStep,
+    PollStep,
+    Signal,
+    StartStep,
+    StepProgress,
+    StepRequest,
+)
+from econode.selling.calling import RunFailed
+from econode.text.quantities import render_duration
+from identity.errors import InvalidBytes
+from node.containers.container import Container
+from node.features.pooling.exec.seller.steps.edits import (
+    drop_unchanged,
+    list_conflicts,
+    write_edits,
+)
+from node.features.pooling.exec.seller.steps.hosted_steps import HostedStep
+from node.features.pooling.exec.seller.storage import CommandStorage
+from node.features.pooling.runs.hosted import HostedRun
+from node.features.pooling.runs.selling import Sales
+from node.machine import open_files
+from node.place import NodeContext
+
+_FIRST_POLL_SECONDS = 0.25
+"""A buyer learns soon that its step has started. Most short steps still take one round trip."""
+_POLL_SECONDS = 10.0
+_IDLE_POLL_SECONDS = 0.5
+_CLOSE_SECONDS = 5.0
+_KEPT_SECONDS = 150.0
+"""How long the steps of an ended run can still be read."""
+_ENDED_RUNS_KEPT = 4
+_STEPS_KEPT, _KEPT_LOG_BYTES = 64, 16 << 20
+_READERS_MAX = 64
+_SIGNALS_KEPT = 64
+_to_thread = trio.to_thread.run_sync
+
+
+class _Host:
+    """The steps of one start of a run."""
+
+    def __init__(
+        self, run: HostedRun, order: Order, container: Container, log_bytes_max: int
+    ) -> None:
+        self.run = run
+        self.order = order
+        self.container = container
+        self.steps: dict[int, HostedStep] = {}
+        self.starting = trio.Lock()
+        self.signals = deque[int](maxlen=_SIGNALS_KEPT)
+        self.nursery: trio.Nursery | None = None
+        self.ending = "the command has ended"
+        self.ended_at: float | None = None
+        self.was_used = False
+        self._log_bytes_max = log_bytes_max
+
+    def log_late(self, stream: int, data: bytes) -> bool:
+        """Nobody waits for a background process's output, so what finds no room is dropped."""
+        with suppress(OSError):
+            if self.run.log_bytes < self._log_bytes_max:
+                self.run.append_log(stream, data)
+                if self.run.log_bytes >= self._log_bytes_max:
+                    self.run.warn("the log is full, so background output is slowed and dropped")
+                return True
+        return False
+
+    async def await_idleness(self, read_clock_s: Callable[[], float]) -> None:
+        """Time does not count while the run is frozen, since no step could run then."""
+        used_s = read_clock_s()
+        while read_clock_s() - used_s < self.order.idle_s:
+            await trio.sleep(_IDLE_POLL_SECONDS)
+            is_busy = self.starting.locked() or any(x.is_active for x in self.steps.values())
+            has_shells = self.container.shells is not None and self.container.shells.has_terminals
+            if self.was_used or is_busy or has_shells:
+                self.was_used = False
+                used_s = read_clock_s()
+
+
+class StepServer:
+    """Methods raise OSError or InvalidBytes."""
+
+    def __init__(self, node: NodeContext) -> None:
+        self._storage = node.services[CommandStorage]
+        self._sales = node.services[Sales]
+        self._hosts: dict[HostedRun, _Host] = {}
+
+    async def run(self) -> None:
+        while True:
+            await trio.sleep(_KEPT_SECONDS)
+            oldest = trio.current_time() - _KEPT_SECONDS
+            for run, host in list(self._hosts.items()):
+                if host.ended_at is not None and host.ended_at < oldest:
+                    del self._hosts[run]
+
+    async def serve(
+        self,
+        run: HostedRun,
+        order: Order,
+        container: Container,
+        log_bytes_max: int,
+        read_clock_s: Callable[[], float],
+    ) -> None:
+        """Take steps for a running container, until cancelled."""
+        host = self._hosts[run] = _Host(run, order, container, log_bytes_max)
+        try:
+            async with trio.open_nursery() as host.nursery:
+                run.notify_change()
+                if order.idle_s:
+                    await host.await_idleness(read_clock_s)
+                    idle = render_duration(1_000 * order.idle_s)
+                    host.ending = f"the workspace has ended after {idle} without a step"
+                    with suppress(OSError):  # the disk is full
+                        run.warn(host.ending)
+                    await self._close(host)
+                await trio.sleep_forever()
+        finally:
+            host.nursery = None
+            host.ended_at = trio.current_time()
+            ended = [x for x in self._hosts.values() if x.run.buyer == run.buyer and x.ended_at]
+            with_steps = sorted((x for x in ended if x.steps), key=lambda x: x.ended_at or 0)
+            for old in with_steps[:-_ENDED_RUNS_KEPT]:
+                old.steps.clear()
+
+    async def _close(self, host: _Host) -> None:
+        assert host.container.shells is not None
+        host.container.shells.close()
+        await trio.sleep(_CLOSE_SECONDS)
+        host.container.kill()
+
+    def close_workspace(self, run: HostedRun) -> bool:
+        """End a run with the exit code 0. False unless it is a running workspace."""
+        host = self._hosts.get(run)
+        if host is None or host.nursery is None or not host.order.idle_s:
+            return False
+        host.nursery.start_soon(self._close, host)
+        return True
+
+    async def handle(self, run: HostedRun, request: StepRequest) -> Done | StepProgress:
+        if isinstance(request, Signal):
+            return Done(self._signal(run, request))
+        if isinstance(request, StartStep):
+            with trio.move_on_after(_POLL_SECONDS):
+                while not (run in self._hosts or run.container or run.state.is_over):
+                    await run.news.wait()
+            await trio.lowlevel.checkpoint()
+        host = self._hosts.get(run)
+        if host is None and run.state.is_over:
+            raise OSError(0, "the command has ended")
+        if host is None or not run.is_paid():
+            if isinstance(request, FeedStep):
+                return Done(is_taken=False)
+            await trio.sleep(_FIRST_POLL_SECONDS)
+            return StepProgress(False, self._sales.explain_wait(run))
+        host.was_used = True
+        if isinstance(request, FeedStep):
+            return Done(await _find_step(host, request.step).feed(request))
+        if isinstance(request, PollStep):
+            return await self._poll(host, request, _POLL_SECONDS)
+        async with host.starting:
+            if request.step not in host.steps and (refusal := await self._start(host, request)):
+                return refusal
+        poll = PollStep(request.run, request.step, 0, request.known_changes)
+        return await self._poll(host, poll, _FIRST_POLL_SECONDS)
+
+    def _signal(self, run: HostedRun, request: Signal) -> bool:
+        """Whether the signal has reached its processes, or those have ended."""
+        if request.name not in signal.Signals.__members__:
+            raise OSError(0, f"it has no signal {request.name}")
+        host = self._hosts.get(run)
+        if host is None or run.state is RunState.FROZEN:
+            return run.state.is_over
+        if request.step is not None and request.step not in host.steps:
+            return False
+        if request.number not in host.signals and host.ended_at is None:
+            host.signals.append(request.number)
+            target = host.container if request.step is None else host.steps[request.step]
+            target.send_signal(signal.Signals[request.name])
+        return True
+
+    async def _start(self, host: _Host, request: StartStep) -> StepProgress | None:
+        """Start a step, or return the response that says why it has not started."""
+        if host.run.state is RunState.FROZEN:
+            with trio.move_on_after(_POLL_SECONDS):
+                await host.run.news.wait()
+            return StepProgress(False, self._sales.explain_wait(host.run))
+        _make_room(host)
+        assert host.container.steps is not None
+        try:
+            command = host.container.steps.render(
+                list(map(os.fsdecode, request.argv)),
+                {os.fsdecode(name): os.fsdecode(x) for name, x in request.variables.items()},
+            )
+            if request.edits and (conflict := await self._take_edits(host, request)):
+                return conflict
+            started = await host.container.steps.start(
+                command, request.has_input, request.is_merged
+            )
+        except RunFailed as failed:
+            raise OSError(0, failed.detail) from None
+        step = host.steps[request.step] = HostedStep(started, request.is_text, host.log_late)
+        if host.nursery is None:  # the container has just ended, so this only reads what is left
+            await step.run()
+        else:
+            host.nursery.start_soon(step.run)
+        return None
+
+    async def _take_edits(self, host: _Host, request: StartStep) -> StepProgress | None:
+        run = host.run
+        if not host.order.idle_s:
+            raise OSError(0, "only a workspace takes edits")
+        space = self._storage.open_space(run.buyer)
+        async with space.lock:
+            await self._storage.store_chunks(space, request.chunks)
+            edits = await _to_thread(space.store.read_manifest, request.edits)
+        base = await _to_thread(space.read_entries, run.record.manifests, run.record.inherited)
+        if request.is_whole_folder:  # such a buyer may also delete what the workspace has made
+            differing = set(await _to_thread(drop_unchanged, edits, base))
+            edits = [entry for entry in edits if entry in differing or entry.kind is Kind.DELETED]
+        if edits and not (request.overwrites and request.known_changes is None):
+            recipe = await self._storage.collect(space, run)
+            changes = await _to_thread(space.store.read_manifest, recipe)
+            if request.overwrites and request.known_changes:
+                seen = set(await _to_thread(space.store.read_manifest, request.known_changes))
+                changes = [entry for entry in changes if entry not in seen]
+            if conflicts := await _to_thread(list_conflicts, edits, base, changes):
+                progress = StepProgress(False, conflicts=tuple(conflicts[:CONFLICTS_MAX]))
+                return await self._add_changes(run, progress, recipe, request.known_changes)
+        if edits:
+            assert host.container.steps is not None
+            async with run.collecting:
+                await write_edits(self._storage, run, host.container.steps, edits)
+        return None
+
+    async def _poll(self, host: _Host, poll: PollStep, wait_s: float) -> StepProgress:
+        run = host.run
+        log, exit_code = await _find_step(host, poll.step).read_log(poll.offset, wait_s)
+        if not run.is_paid():
+            await trio.sleep(_FIRST_POLL_SECONDS)
+            return StepProgress(True, self._sales.explain_wait(run))
+        is_frozen = run.state is RunState.FROZEN
+        phase = self._sales.explain_wait(run) if is_frozen else run.phase
+        progress = StepProgress(True, phase, log, exit_code)
+        if exit_code is None or poll.known_changes is None or not host.order.idle_s:
+            return progress
+        with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
+            recipe = await self._storage.collect(self._storage.open_space(run.buyer), run)
+            return await self._add_changes(run, progress, recipe, poll.known_changes)
+        return progress
+
+    async def _add_changes(
+        self, run: HostedRun, progress: StepProgress, recipe: bytes, known: bytes | None
+    ) -> StepProgress:
+        if known is None or recipe == known:
+            return replace(progress, changes=known)
+        space = self._storage.open_space(run.buyer)
+        return replace(progress, changes=recipe, chunks=await space.read_if_small(recipe))
+
+
+def _find_step(host: _Host, number: int) -> HostedStep:
+    if number not in host.steps:
+        raise OSError(0, "it no longer has this step")
+    return host.steps[number]
+
+
+def _make_room(host: _Host) -> None:
+    """Raise OSError unless a further step may start."""
+    if host.nursery is None:
+        raise OSError(0, host.ending)
+    if host.container.steps is None:
+        raise OSError(0, "it lacks the program setsid, which a step needs")
+    ended = [number for number, step in host.steps.items() if step.exit_code is not None]
+    if len(host.steps) - len(ended) >= STEPS_MAX:
+        raise OSError(0, f"a command runs at most {STEPS_MAX} steps at once")
+    if len(host.nursery.child_tasks) >= _READERS_MAX or not open_files.has_room():
+        remedy = "send their output to a file, or end them"
+        raise OSError(0, f"too many background processes hold the outputs of steps; {remedy}")
+    ended.sort(key=lambda x: (not host.steps[x].was_read, host.steps[x].ended_at), reverse=True)
+    sizes = accumulate(host.steps[number].log_bytes for number in ended)
+    for count, (number, size) in enumerate(zip(ended, sizes, strict=True)):
+        if count >= _STEPS_KEPT or size > _KEPT_LOG_BYTES:
+            del host.steps[number]
