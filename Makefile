@@ -179,6 +179,7 @@ test-full: setup-dev .venv/browser.stamp .venv/functions.stamp .venv/agents.stam
 generate: setup-dev ## Regenerate the blocking client, response types, references, CDDL schema, protocol example and vectors
 	@$(BIN)/python tools/generate_blocking.py
 	@$(BIN)/python tools/generate_responses.py
+	@$(BIN)/python tools/generate_options.py
 	@$(BIN)/python docs/generate.py
 	@$(BIN)/python docs/protocol_cddl.py --write
 	@$(BIN)/python docs/protocol_example.py --write

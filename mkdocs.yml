@@ -75,6 +75,7 @@ nav:
           - reference/projects.md
           - reference/queue.md
           - reference/automation.md
+          - reference/command-options.md
           - reference/checks.md
           - reference/functions.md
           - reference/multiprocessing.md

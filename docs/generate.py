@@ -116,6 +116,13 @@ def generate_python() -> str:
     return python_page.render()
 
 
+def generate_options() -> str:
+    """The page of the options of a command."""
+    import options_page
+
+    return options_page.render()
+
+
 def generate_protocol_tables() -> str:
     """The page of the protocol's tables."""
     import protocol_tables
@@ -338,6 +345,7 @@ def main() -> int:
         "reference/cli.md": generate_commands(),
         "reference/config.md": generate_config(),
         "reference/metrics.md": generate_metrics(),
+        "reference/command-options.md": generate_options(),
         "reference/logs.md": generate_logs(),
         "reference/bounds.md": generate_bounds(),
         "spec/protocol-tables.md": generate_protocol_tables(),

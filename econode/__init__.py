@@ -36,7 +36,6 @@ from econode.errors import (
     Refused,
     TaskFailed,
 )
-from econode.proofs import check_proof
 from econode.selling.runs import progress
 
 if TYPE_CHECKING:
@@ -46,10 +45,12 @@ if TYPE_CHECKING:
     from econode.offering import capability
     from econode.pool.executor import Executor
     from econode.pool.process_pool import Pool
+    from econode.proofs import check_proof
     from econode.values import Unchecked
 
 _LAZY = {
     "capability": "offering",
+    "check_proof": "proofs",
     "Executor": "pool.executor",
     "Pool": "pool.process_pool",
     "Unchecked": "values",

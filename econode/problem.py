@@ -6,9 +6,10 @@ The node shares these classes with `econode.exec`. Users' programs get `econode.
 """
 
 import json
-from typing import Any
+from typing import Any, NamedTuple, Self
 
 from econode.errors import TYPE_PREFIX, read_refusal
+from econode.text.wording import Text
 
 
 class EconodeError(Exception):
@@ -32,18 +33,57 @@ class InvalidSchema(InvalidBytes):
     layer = "schema"
 
 
+class ProblemTexts(NamedTuple):
+    detail: Text
+    where: Text
+    remedy: Text
+
+
 class Problem(EconodeError):
-    """An expected failure. `type` is a stable slug; `status` is its HTTP status."""
+    """An expected failure. `type` is a stable slug; `status` is its HTTP status.
+
+    `texts` keep the options that they mention as values. `detail`, `where` and `remedy` are the
+    same texts for the command line.
+    """
 
     def __init__(
-        self, type_: str, detail: str, *, where: str = "", remedy: str = "", status: int = 400
+        self, type_: str, detail: Text, *, where: Text = "", remedy: Text = "", status: int = 400
     ) -> None:
-        super().__init__(detail)
+        super().__init__(str(detail))
         self.type = type_
-        self.detail = detail
-        self.where = where
-        self.remedy = remedy
+        self.texts = ProblemTexts(detail, where, remedy)
         self.status = status
+
+    @property
+    def detail(self) -> str:
+        return str(self.texts.detail)
+
+    @detail.setter
+    def detail(self, text: str) -> None:
+        self.texts = self.texts._replace(detail=text)
+
+    @property
+    def where(self) -> str:
+        return str(self.texts.where)
+
+    @where.setter
+    def where(self, text: str) -> None:
+        self.texts = self.texts._replace(where=text)
+
+    @property
+    def remedy(self) -> str:
+        return str(self.texts.remedy)
+
+    @remedy.setter
+    def remedy(self, text: str) -> None:
+        self.texts = self.texts._replace(remedy=text)
+
+    def reword(self, **texts: Text) -> Self:
+        """A copy with another `detail`, `where` or `remedy`."""
+        copy = type(self).__new__(type(self))
+        vars(copy).update(vars(self), texts=self.texts._replace(**texts))
+        copy.args = (copy.detail,)
+        return copy
 
     @property
     def title(self) -> str:

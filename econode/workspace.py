@@ -22,9 +22,9 @@ from econode.commands import CompletedCommand, complete, decode_text, spawn
 from econode.connection import connect_anew
 from econode.errors import CommandFailed
 from econode.exec import session
-from econode.exec.deliver import earlier_job
-from econode.exec.describe.interfaces import Door
-from econode.exec.describe.options import PortPair
+from econode.exec.deliver.earlier_command import find_running
+from econode.exec.describe.forms import PortPair
+from econode.exec.describe.option import Interface
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.handover import CommandOptions, check_summary, make_workspace_request, read_argv
 from econode.exec.link import Link
@@ -32,6 +32,7 @@ from econode.exec.program_display import ProgramDisplay, open_caller
 from econode.exec.routes import SHOW
 from econode.exec.run.ports import Forwarder
 from econode.exec.summary import Summary
+from econode.exec.workspaces.entrance import open_workspace_files
 from econode.exec.workspaces.step import Step, StepOptions
 from econode.formats.commands.messages import STDERR, STDOUT, Done, Interrupt
 from econode.formats.commands.steps import IDLE_SECONDS, INPUT_BYTES_MAX
@@ -44,7 +45,7 @@ _CLEAN_UP_SECONDS = 0.25
 
 class _StepDisplay(ProgramDisplay):
     def __init__(self, captures: bool) -> None:
-        super().__init__(Door.PYTHON, is_quiet=captures)
+        super().__init__(Interface.PYTHON, is_quiet=captures)
         self.captured = {STDOUT: bytearray(), STDERR: bytearray()} if captures else None
 
     def write(self, stream: int, data: bytes) -> None:
@@ -64,7 +65,7 @@ class Workspace:
         cwd: The project's folder. Default: the current one.
         idle: The seconds without a step after which it ends. Default: 600.
         node: The result of `econode.connect`. Default: `econode.connect()`.
-        **options: See `CommandOptions`; not `detach`, `retry`, `verify` or `after`.
+        **options: See `CommandOptions`; not `detach`, `retry`, `verify`, `after` or `each`.
 
     Attributes:
         job: The job's id. `commands.start(..., inside=job)` runs a step that you can stream.
@@ -89,21 +90,21 @@ class Workspace:
             streams = {"stdin": subprocess.DEVNULL, "stderr": None, "start_new_session": True}
             self._attendant = opened.enter_context(spawn(request, node, False, cwd=cwd, **streams))
             self.job = self._attendant.job
-            display = ProgramDisplay(Door.PYTHON, is_quiet=False)
+            display = ProgramDisplay(Interface.PYTHON, is_quiet=False)
             try:
                 link = Link(partial(open_caller, connect_anew(node).describe()), display)
                 self._link = opened.enter_context(closing(link))
                 job = link.call(SHOW, prefix=self.job)
-                self._command = earlier_job.find_running(link, job)
-                self._files = earlier_job.open_workspace_files(link, job, opened)
+                self._command = find_running(link, job)
+                self._files = open_workspace_files(link, job, opened)
             except Problem as problem:
                 raise self._make_failure(problem) from None
             self._opened = opened.pop_all()
         self._is_closed = False
 
     def _make_failure(self, problem: Problem) -> CommandFailed:
-        display = ProgramDisplay(Door.PYTHON, is_quiet=True)
-        display.summary.job = self.job
+        display = ProgramDisplay(Interface.PYTHON, is_quiet=True)
+        display.note_job(self.job)
         display.note_problem(problem)
         return CommandFailed(display.summary)
 
@@ -145,7 +146,7 @@ class Workspace:
         options = StepOptions(read_argv(args, shell, env), env or {}, read_input)
         display = _StepDisplay(capture_output)
         exit_code, has_timed_out = self._run_step(options, display, timeout)
-        session.note_job(self._link, display.summary)
+        session.note_job(self._link, display)
         outputs = [bytes(x) for x in display.captured.values()] if display.captured else []
         if timeout is not None and has_timed_out:
             raise subprocess.TimeoutExpired(args, timeout, *outputs)
@@ -209,8 +210,7 @@ class Workspace:
         try:
             forwarder = Forwarder([PortPair(local_port, port)], self._opened)
         except Problem as problem:
-            problem.remedy = "leave out `local_port`"
-            raise self._make_failure(problem) from None
+            raise self._make_failure(problem.reword(remedy="leave out `local_port`")) from None
         return forwarder.start(self._command.seller, self._command.run)[0]
 
     def close(self) -> Summary:

@@ -13,6 +13,8 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator
 from pathlib import PurePosixPath
 
+from econode.exec.describe.interfaces import list_offered
+from econode.exec.describe.option import Interface
 from node.features import FEATURES, GROUPS
 
 Rule = Callable[[PurePosixPath, str], list[str]]
@@ -42,6 +44,10 @@ ECONODE_ORDER = (
 )
 """Folders and modules of `econode/`: each may import those before it. A module that is named here
 ranks apart from the rest of its folder."""
+STAGES = ("describe", "place", "pack", "run", "deliver")
+FLAGS = {name for each in list_offered(Interface.CLI).values() for name in each.name.split("/")}
+ONLY_COMMAND_LINE = ("options.py", "docker_line.py", "system_preview.py")
+"""The files of `econode/exec` that declare flags, or write for the command line alone."""
 NODE_ORDER = (
     "file_stats",
     "problem",
@@ -236,6 +242,45 @@ def check_econode_order(path: PurePosixPath, text: str) -> list[str]:
     ]
 
 
+def check_stages(path: PurePosixPath, text: str) -> list[str]:
+    """A stage of `econode/exec` imports no later one."""
+    if path.parts[:2] != ("econode", "exec") or path.parts[2] not in STAGES:
+        return []
+    later = tuple(f"econode.exec.{x}." for x in STAGES[STAGES.index(path.parts[2]) + 1 :])
+    imports = _imports(_parse(text))
+    return [f"{path}:{line}: imports {name}" for line, name in imports if name.startswith(later)]
+
+
+def check_own_fields(path: PurePosixPath, text: str) -> list[str]:
+    """In `econode/exec`, a module assigns only the fields of its own classes."""
+    if path.parts[:2] != ("econode", "exec") or path.name == "display.py":  # it fills the Summary
+        return []
+    tree = _parse(text)
+    stores = [x for x in _list_nodes(tree, ast.Attribute) if isinstance(x.ctx, ast.Store)]
+    own = {x.attr for x in stores if ast.unparse(x.value) == "self"}
+    for class_ in _list_nodes(tree, ast.ClassDef):
+        own.update(x.target.id for x in class_.body if isinstance(x, ast.AnnAssign))
+    return [f"{path}:{x.lineno}: assigns {ast.unparse(x)}" for x in stores if x.attr not in own]
+
+
+def check_flags(path: PurePosixPath, text: str) -> list[str]:
+    """Each `flag` is an option of `exec`, and `econode/exec` mentions none as plain text."""
+    if path.parts[0] not in ("econode", "node") or not ("flag(" in text or "exec" in path.parts):
+        return []
+    tree = _parse(text)
+    calls = (x for x in _list_nodes(tree, ast.Call) if ast.unparse(x.func) == "flag")
+    named = [x.args[0] for x in calls if isinstance(x.args[0], ast.Constant)]
+    found = [f"{path}:{x.lineno}: no option {x.value}" for x in named if x.value not in FLAGS]
+    if path.parts[0] == "node" or path.name in ONLY_COMMAND_LINE:
+        return found
+    exempt = {*named, *(x.value for x in _list_nodes(tree, ast.Expr))}
+    for each in _list_nodes(tree, ast.Constant):
+        if isinstance(each.value, str) and each not in exempt:
+            words = re.findall(r"--[a-z-]+", re.sub(r"`econode [^`]*`", "", each.value))
+            found += [f"{path}:{each.lineno}: use flag({x!r})" for x in words if x in FLAGS]
+    return found
+
+
 def check_relative_imports(path: PurePosixPath, text: str) -> list[str]:
     """Imports are absolute, so that `check_arrows` sees all of them."""
     return [
@@ -416,6 +461,9 @@ PYTHON_RULES: tuple[Rule, ...] = (
     check_arrows,
     check_rooms,
     check_econode_order,
+    check_stages,
+    check_own_fields,
+    check_flags,
     check_relative_imports,
     check_purity,
     check_broad_except,

@@ -11,6 +11,7 @@ from econode.errors import Error
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.project.target import Target
+from econode.text.wording import Text, flag
 
 _RELEVANT = ("PATH", "HOME", "PYTHON", "PYENV_", "ASDF_", "UV_", "PIP_", "CONDA_CHANNEL")
 """The beginnings of the names of the variables that can change a description."""
@@ -20,7 +21,7 @@ def capture(
     folder: str,
     variables: Mapping[str, str],
     program: str,
-    warn: Callable[[str], None],
+    warn: Callable[[Text], None],
     sent_folders: Sequence[str] = (),
     target: Target | None = None,
     arguments: Sequence[str] = (),
@@ -61,7 +62,7 @@ def capture(
 
 
 def _drop_secrets(
-    description: str, secrets: Secrets, root: str, warn: Callable[[str], None]
+    description: str, secrets: Secrets, root: str, warn: Callable[[Text], None]
 ) -> str:
     """Remove a description's secret variables. This is not cached, since `secrets` can change."""
     fields = json.loads(description)
@@ -75,5 +76,6 @@ def _drop_secrets(
         return description
     for name in names:
         del fields["variables"][name]
-    warn(f"variables that may hold a secret travel only by --env NAME: {', '.join(names)}")
+    rule = "variables that may hold a secret travel only by " + flag("--env", "NAME")
+    warn(rule + f": {', '.join(names)}")
     return json.dumps(fields, ensure_ascii=False, separators=(",", ":"))

@@ -13,7 +13,7 @@ from econode.machine.environments import normalize
 from econode.project.distributions import Distribution
 
 _METADATA = ("METADATA", "entry_points.txt", "top_level.txt", "direct_url.json", "RECORD", "WHEEL")
-_OUTSIDE = "outside the folder; --include sends it"
+_OUTSIDE = "outside the folder; `econode exec --include` sends it"
 _CONDITIONAL_NEED = re.compile(r"\w[^@;]*;(?!.*extra)")
 """Matches a requirement with a marker, unless it has a URL or belongs to an extra."""
 

@@ -18,6 +18,7 @@ from typing import Any, NamedTuple
 
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
+from econode.text.wording import Text, flag
 
 
 class _Options(NamedTuple):
@@ -76,7 +77,7 @@ class Resolved(NamedTuple):
     variables: dict[str, str]
 
 
-def resolve(argv: Sequence[str], say: Callable[[str], None]) -> Resolved | None:
+def resolve(argv: Sequence[str], say: Callable[[Text], None]) -> Resolved | None:
     """None if the command begins with no launcher that can be resolved. Raises Problem."""
     name = os.path.basename(argv[0])
     if name not in _LAUNCHERS or list(argv[1:2]) != ["run"] or not shutil.which(argv[0]):
@@ -102,7 +103,7 @@ def resolve(argv: Sequence[str], say: Callable[[str], None]) -> Resolved | None:
         return _resolve_pixi(argv[0], options, command, say)
     variables = _read_variables(argv[0], options)
     if name == "uv" and os.getenv("UV_ENV_FILE"):
-        say("the variables in UV_ENV_FILE do not go along; give them by --env")
+        say("the variables in UV_ENV_FILE do not go along; give them by " + flag("--env"))
     return Resolved(command, _select_activating(variables, is_conda=name not in ("uv", "poetry")))
 
 
@@ -163,7 +164,7 @@ def _prepare_script(uv: str, options: list[str], script: str) -> dict[str, str]:
 
 
 def _resolve_pixi(
-    pixi: str, options: list[str], command: list[str], say: Callable[[str], None]
+    pixi: str, options: list[str], command: list[str], say: Callable[[Text], None]
 ) -> Resolved:
     """Turn a task of pixi, or a command that needs the manifest's variables, into a script."""
     tasks = {
@@ -234,7 +235,7 @@ def _plan_task(
 
 
 def _render_steps(
-    steps: list[_Step], root: str, takes_extra: bool, say: Callable[[str], None]
+    steps: list[_Step], root: str, takes_extra: bool, say: Callable[[Text], None]
 ) -> list[str]:
     """Lines of bash that run each step in a subshell, until one fails."""
     lines = [] if takes_extra else [_REFUSE_ARGUMENTS]
@@ -260,7 +261,7 @@ def _render_steps(
 
 
 def _read_activation(
-    pixi: str, variables: Mapping[str, str], say: Callable[[str], None]
+    pixi: str, variables: Mapping[str, str], say: Callable[[Text], None]
 ) -> dict[str, str]:
     """The variables of the manifest's [activation.env] that may go to the seller."""
     manifest = Path(variables["PIXI_PROJECT_MANIFEST"]).read_text(encoding="utf-8")
@@ -270,7 +271,7 @@ def _read_activation(
     hook = json.loads(_run([pixi, "shell-hook", "--json", "--quiet", "--as-is", "-e", environment]))
     keys = set(_TOML_KEY.findall(manifest))
     if "scripts" in keys:
-        say("pixi's activation scripts do not go along; give their variables by --env")
+        say("pixi's activation scripts do not go along; give their variables by " + flag("--env"))
     secrets = Secrets(os.environ)
     settings = {}
     # The hook also has the variables of packages, which the seller sets for its own platform.
@@ -279,7 +280,9 @@ def _read_activation(
         if name == "PATH":
             say("the PATH of pixi's [activation] does not go along; call programs by their paths")
         elif is_secret_variable(name, without_root, secrets):
-            say(f"{name} may hold a secret, so it travels only by --env {name}=VALUE")
+            say(
+                f"{name} may hold a secret, so it travels only by " + flag("--env", f"{name}=VALUE")
+            )
         else:
             settings[name] = variables[name]
     return settings

@@ -6,6 +6,8 @@ from collections.abc import Sequence
 from contextlib import suppress
 from typing import NamedTuple
 
+from econode.text.wording import Text, flag
+
 
 class Toolchain(NamedTuple):
     """A `package` with these `programs`. The command `version` prints that of the package.
@@ -73,7 +75,6 @@ _LAUNCHERS = ("uv", "poetry", "pixi", "conda", "mamba", "micromamba")
 _VERSION_SECONDS_MAX = 10
 _PINNED = re.compile(rb"""(?m)^(?:channel *= *["'])?(\d+\.\d+(?:\.\d+)?)""")
 _PIN_BYTES_MAX = 4_096
-_SELLERS_ADVICE = re.compile(r"(--with \S+ )+brings it[^;]*")
 
 
 def find_toolchain(program: str) -> Toolchain | None:
@@ -81,7 +82,7 @@ def find_toolchain(program: str) -> Toolchain | None:
     return next((each for each in _TOOLCHAINS if name in each.programs.split()), None)
 
 
-def suggest_option(program: str, root: str | None = None) -> str:
+def suggest_option(program: str, root: str | None = None) -> Text:
     """A remedy for a missing program; empty unless one is known to help.
 
     A buyer gives its project's `root`, so that the remedy has this machine's versions.
@@ -91,10 +92,10 @@ def suggest_option(program: str, root: str | None = None) -> str:
     if (toolchain := find_toolchain(program)) is None:
         return ""
     options, versions = advise_options([toolchain.package, *toolchain.companions], root)
-    return f"{options} brings it from conda-forge{versions}"
+    return options + f" brings it from conda-forge{versions}"
 
 
-def advise_options(packages: Sequence[str], root: str | None) -> tuple[str, str]:
+def advise_options(packages: Sequence[str], root: str | None) -> tuple[Text, str]:
     """The options that bring these toolchains, and a remark on this machine's versions, if any."""
     specs: list[str] = []
     versions = []
@@ -105,16 +106,13 @@ def advise_options(packages: Sequence[str], root: str | None) -> tuple[str, str]
         specs += toolchain.list_specs(".".join(version.split(".")[: 1 if toolchain.selects else 2]))
         versions += [f"{toolchain.versioned} {version}"] if version else []
     remark = f" (you have {', '.join(versions)}; leave out a version that conda-forge lacks)"
-    return " ".join(f"--with {spec}" for spec in specs), remark if versions else ""
+    return flag("--with", *specs), remark if versions else ""
 
 
-def add_home_versions(refusals: str, program: str, root: str) -> str:
-    """Replace sellers' advice on a missing program, which cannot know this machine's versions."""
-    if not (find_toolchain(program) and _SELLERS_ADVICE.search(refusals)):
-        return refusals
-    advice = suggest_option(program, root)
-    knows_version = advice != suggest_option(program)
-    return _SELLERS_ADVICE.sub(lambda _: advice, refusals) if knows_version else refusals
+def explain_missing(program: str, remedy: Text) -> Text:
+    """A seller's lack of a program, with the remedy of `suggest_option` if there is one."""
+    remedy = remedy or "bring it in your folder or in your environment"
+    return f"the seller has no program {program[:200]!r}; " + remedy
 
 
 def add_linker(specs: Sequence[str]) -> list[str]:

@@ -1,28 +1,29 @@
 """Shows a command's output, and Econode's own lines on standard error."""
 
 import os
-import re
 import select
 import termios
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from enum import Enum
+from typing import Any
 
+from econode.exec.describe.interfaces import word_text
+from econode.exec.describe.option import Interface
 from econode.exec.summary import Summary
-from econode.formats.commands.messages import STDERR, STDOUT
-from econode.formats.commands.system_messages import WAITS_FOR_FILE
+from econode.formats.commands.messages import STDERR, STDOUT, PhaseKind, Progress
 from econode.problem import Problem
+from econode.schemas.jobs import JobShown
 from econode.text.json_text import make_printable
-from econode.text.quantities import format_count
+from econode.text.quantities import format_cost, format_count
 from econode.text.terminal import ScreenFilter, TerminalFilter
+from econode.text.wording import Text
 
 OWN_FAILURE_EXIT_CODE = 125
 """The exit code if Econode itself has failed, as with `docker run` and `timeout`."""
 YES = ("y", "yes")
-_PREPARATION_STEP = re.compile(
-    r"it starts|it writes the folder|it puts the environment together|installing .* downloaded"
-)
 _NOTES_MAX = 100
 _TERMINAL_SECONDS = 0.25
 _SIGNAL_SECONDS = 5.0
@@ -33,10 +34,14 @@ _PROGRESS_STEP_BYTES = 256 << 10
 class Display:
     """Thread-safe. Hold `lock` to keep several writes together.
 
-    `print_line` shows one of Econode's own lines. `summary` gathers the same facts for programs.
+    `print_line` shows one of Econode's own lines, which name options as the `interface` does.
+    `summary` gathers the same facts for programs.
     """
 
-    def __init__(self, print_line: Callable[[str], None]) -> None:
+    def __init__(
+        self, print_line: Callable[[str], None], interface: Interface = Interface.CLI
+    ) -> None:
+        self._interface = interface
         self._print_line = print_line
         self.summary = Summary()
         self.lock = threading.RLock()
@@ -48,10 +53,13 @@ class Display:
         self._has_bar = self._is_mid_line = self._is_styled = False
         self._has_named_wait = False
         self._shown_s = time.monotonic()
-        self._printed: set[str] = set()
+        self._printed: set[Text] = set()
         self.forward_signal: Callable[[int, float], bool] | None = None
-        """Set by the running command. It gets a signal and a timeout, and says whether it came."""
         self.sent_signals: set[int] = set()
+
+    def forward_signals(self, forward: Callable[[int, float], bool] | None) -> None:
+        """`forward` gets a signal and a timeout, and says whether the command has got it."""
+        self.forward_signal = forward
 
     def pass_signal(self, number: int) -> bool:
         """Whether a signal has reached the command."""
@@ -88,7 +96,11 @@ class Display:
                 data = data.replace(b"\n", b"\r\n")
             _write_all(stream, data)
 
-    def print_status(self, text: str) -> None:
+    def word(self, text: Text) -> str:
+        return word_text(self._interface, text)
+
+    def print_status(self, message: Text) -> None:
+        text = self.word(message)
         with self.lock:
             self.summary.notes.append(make_printable(text))
             del self.summary.notes[:-_NOTES_MAX]
@@ -98,9 +110,9 @@ class Display:
             self.reset_terminal()
             self._print_line(f"econode: {text}")
 
-    def report_failed_input(self, text: str, reason: str) -> None:
-        self.summary.failed_inputs[text] = reason
-        self.print_status(f"failed: {text}: {reason}")
+    def report_failed_input(self, text: str, reason: Text) -> None:
+        self.summary.failed_inputs[text] = self.word(reason)
+        self.print_status(f"failed: {text}: " + reason)
 
     def report_problem(self, problem: Problem) -> None:
         self.note_problem(problem)
@@ -109,8 +121,48 @@ class Display:
             self._print_line(line)
 
     def note_problem(self, problem: Problem) -> None:
-        fields = ("type", "detail", "where", "remedy")
-        self.summary.error = {name: make_printable(getattr(problem, name)) for name in fields}
+        texts = {"type": problem.type, **problem.texts._asdict()}
+        self.summary.error = {name: make_printable(self.word(x)) for name, x in texts.items()}
+
+    def note_job(self, job: str, shown: JobShown | None = None) -> None:
+        summary = self.summary
+        summary.job = job
+        summary.cost = shown.cost if shown else summary.cost
+        if shown and shown.command:
+            summary.partner = shown.command.seller
+            summary.folder = summary.folder or shown.command.folder
+
+    def note_state(self, exit_code: int | None, is_running: bool = False) -> None:
+        self.summary.exit_code = exit_code
+        self.summary.running = is_running
+
+    def note_other_job(self) -> None:
+        """Drop the outcome of a job that was fetched on the way."""
+        self.note_state(None)
+        self.summary.failed_inputs.clear()
+
+    def note_stayed_home(self, omissions: Mapping[bytes, Enum]) -> None:
+        self.summary.stayed_home = {
+            os.fsdecode(path): why.name.lower().replace("_", "-")
+            for path, why in sorted(omissions.items())
+        }
+
+    def note_folder(self, folder: str) -> None:
+        self.summary.folder = folder
+
+    def note_delivery(
+        self, arrived: list[str], deleted: list[str], held: dict[str, str], failures: dict[str, str]
+    ) -> None:
+        self.summary.arrived = arrived
+        self.summary.deleted = deleted
+        self.summary.held = held
+        self.summary.not_delivered = failures
+
+    def note_check(self, check: dict[str, Any]) -> None:
+        self.summary.check = check
+
+    def note_partner(self, peer: str) -> None:
+        self.summary.partner = peer
 
     def announce_attended(self, job: str) -> None:
         """Called when a command's output is about to follow. A person has seen the job's id."""
@@ -118,25 +170,26 @@ class Display:
     def announce_detached(self, job: str) -> None:
         self.write(STDOUT, f"{shorten(job)}\n".encode())
 
-    def print_status_once(self, text: str) -> None:
+    def print_status_once(self, text: Text) -> None:
         with self.lock:
             if text not in self._printed:
                 self._printed.add(text)
                 self.print_status(text)
 
-    def show_phase(self, seller: str, phase: str) -> None:
+    def show_phase(self, seller: str, progress: Progress) -> None:
         """Say what a command waits for.
 
         A step of its preparation leaves no line behind, and only the first awaited file does.
         """
-        is_repeated_wait = phase.startswith(WAITS_FOR_FILE) and self._has_named_wait
-        self._has_named_wait |= phase.startswith(WAITS_FOR_FILE)
-        if is_repeated_wait:
-            self.show_progress(f"{seller}: {phase}")
-        elif _PREPARATION_STEP.fullmatch(phase):
-            self.show_progress(f"{seller}: {phase}", terminal_pause_s=0)
+        line = f"{seller}: {progress.phase}"
+        kind = progress.read_phase_kind()
+        if kind == PhaseKind.FILE and self._has_named_wait:
+            self.show_progress(line)
+        elif kind == PhaseKind.PREPARATION:
+            self.show_progress(line, terminal_pause_s=0)
         else:
-            self.print_status(f"{seller}: {phase}")
+            self._has_named_wait |= kind == PhaseKind.FILE
+            self.print_status(line)
 
     def show_progress(self, text: str, terminal_pause_s: float = _TERMINAL_SECONDS) -> None:
         is_terminal = STDERR in self.terminals
@@ -235,3 +288,7 @@ def _write_all(stream: int, data: bytes) -> None:
             rest = rest[os.write(stream, rest) :]
         except BlockingIOError:
             select.select([], [stream], [])
+
+
+def describe_cost(job: JobShown) -> str:
+    return f"{format_cost(job.cost)} credits"

@@ -8,6 +8,7 @@ import sys
 import tempfile
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
+from dataclasses import asdict
 from subprocess import DEVNULL, PIPE
 from typing import Annotated, Any, TypedDict
 
@@ -15,64 +16,85 @@ import msgspec
 
 from econode.connection import connect_anew
 from econode.errors import CommandFailed, Error
-from econode.exec.describe.interfaces import Door
+from econode.exec.describe.forms import JOB
+from econode.exec.describe.interfaces import (
+    describe_workspace,
+    list_offered,
+    read_options,
+    word_problem,
+)
+from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.summary import Summary
 from econode.formats.commands.steps import IDLE_SECONDS_MAX
 from econode.node import Node
+from econode.problem import Problem
 
 _JOB_ID_BYTES = 64
 _START = "import sys; sys.path[:] = {!a}; from econode.exec.helper import main; main()"
 """The helper starts in the project, whose modules must not shadow those of the client."""
 
 
+# `make generate` writes this class, from `describe.options`.
 class CommandOptions(TypedDict, total=False):
     """The keyword arguments for starting a command. They mean the same as `econode exec`'s options.
 
+    Nothing is ever asked, and inputs and checks run only at partners.
+
     Attributes:
-        yes: Agree that a partner who has not had the folder may read it. Nothing is ever asked.
-        on: The only partner to use, or several with commas between them.
+        on: Run only at this partner, or these: bob,cy.
+        cores: The cores to reserve. Default: borrow idle ones; in a sweep, 1.
+        memory: The memory to reserve. For example, 8GiB.
+        gpus: The GPUs to reserve. Default: all granted; in a sweep, 1.
+        time_limit: Send TERM after this run time, and kill a minute later. In seconds.
+        retry: Begin again after a partner's reboot or failure.
+        verify: Also run it at another owner's machine, and compare first.
+        env: Send these environment variables. Your others stay here.
+        tools: Bring a missing program from conda-forge: make, r-base.
+        system: Run in a copy of this machine's system, which the partner can read, or in the
+            partner's. Default: as answered before.
+        image: Run in this image: one of Docker or Podman, an OCI layout or an archive.
+        entrypoint: With `image`: replace its entry point; '' removes it.
         budget: The most credits to spend.
-        cores: The cores to reserve. Default: borrow idle ones.
-        memory: The memory to reserve, such as `"8GiB"`.
-        gpus: The GPUs to reserve. Default: all that are granted.
-        time_limit: The seconds of run time after which the command gets TERM.
-        env: The variables to send. Your other variables stay here.
-        tools: Programs to bring from conda-forge, as by `--with`.
-        image: The container image to run in: one of Docker or Podman, an OCI layout or an archive.
-        entrypoint: The program in place of the image's entry point. An empty text removes that.
-        system: True runs in a copy of this machine's system, and agrees that the partner can read
-            it. False runs in the partner's system. Default: as you have answered for the project.
-        root: The folder to send, if it lies above `cwd`.
-        include: Hidden or outside paths to send, too.
-        outputs: Folders in which the command may write, replace and delete any data.
-        detach: End once the partner has everything. The command then outlasts this program.
-        retry: After the partner's reboot, begin again with the files so far.
-        verify: Have a second partner run it too, and compare, as `--check` does.
-        after: The id of a job. The command starts once that has succeeded, from the files it left.
+        root: Send this folder, and start in the current one.
+        include: Also send a hidden path, a link's target, or (read-only) an outside path.
+        outputs: Let it write, replace and delete any data in this folder.
+        detach: Return once the partner has everything. The command goes on.
+        after: Start when this job has succeeded, from its files.
+        each: Run once for each matching file, or for each line of a file. The placeholders are {},
+            {.}, {/}, {//}, {/.} and {#}. A list gives the inputs themselves.
+        columns: With `each`: read a CSV or TSV table, and fill {1} and {name}.
+        resume: With `each`: skip the inputs that have succeeded.
+        all_inputs: With `each`: let every run see all inputs.
+        yes: Agree that a partner can read the current folder, and ask nothing.
         inside: The id of a running job or workspace, in whose container the command runs as a step.
             Of the other options, only `env` applies then.
     """
 
-    yes: bool
     on: Annotated[str, msgspec.Meta(min_length=1)] | None
-    budget: Annotated[int, msgspec.Meta(ge=0, le=1 << 50)] | None
     cores: Annotated[int, msgspec.Meta(ge=1, le=512)] | None
     memory: str | None
     gpus: Annotated[int, msgspec.Meta(ge=0, le=64)] | None
-    time_limit: Annotated[int, msgspec.Meta(ge=1, le=31_536_000)] | None
+    time_limit: Annotated[int, msgspec.Meta(ge=1, le=31536000)] | None
+    retry: bool
+    verify: bool
     env: Mapping[str, str]
     tools: Sequence[str]
+    system: bool | None
     image: Annotated[str, msgspec.Meta(min_length=1)] | None
     entrypoint: str | None
-    system: bool | None
+    budget: Annotated[int, msgspec.Meta(ge=0, le=1125899906842624)] | None
     root: str | None
     include: Sequence[str]
     outputs: Sequence[str]
     detach: bool
-    retry: bool
-    verify: bool
-    after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
-    inside: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$")] | None
+    after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$", max_length=64)] | None
+    each: str | Sequence[str] | None
+    columns: bool
+    resume: bool
+    all_inputs: bool
+    yes: bool
+    inside: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$", max_length=64)] | None
 
 
 def read_argv(
@@ -91,6 +113,24 @@ def read_argv(
     return ["sh", "-c", *argv] if shell else argv
 
 
+def read_keywords(options: CommandOptions) -> dict[str, Any]:
+    """Check the keywords that a Python program has given. Raises TypeError or ValueError."""
+    forms = {each.name: each.form for each in list_offered(Interface.PYTHON).values()}
+    forms["inside"] = JOB
+    if unknown := options.keys() - forms.keys():
+        known = ", ".join(forms)
+        raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")
+    given = {}
+    for name, value in options.items():
+        if value is not None:
+            plain = msgspec.to_builtins(value, enc_hook=os.fspath)
+            try:
+                given[name] = msgspec.convert(plain, forms[name].annotate())
+            except msgspec.ValidationError as error:
+                raise ValueError(f"invalid option `{name}`: {error}") from None
+    return given
+
+
 def make_start_request(
     args: str | Sequence[str | os.PathLike[str]],
     shell: bool,
@@ -99,40 +139,44 @@ def make_start_request(
 ) -> dict[str, Any]:
     """Raises TypeError or ValueError."""
     argv = read_argv(args, shell, options.get("env"))
-    if options.get("detach") and stdin == PIPE:
+    given = read_keywords(options)
+    if given.get("detach") and stdin == PIPE:
         raise ValueError("a detached command needs its whole input at once: give a file as `stdin`")
-    if options.get("detach") and options.get("verify"):
-        raise ValueError("`verify` compares the results while this program waits: omit `detach`")
-    if options.get("image") and options.get("tools"):
-        raise ValueError("an image brings its own programs: omit `tools`")
-    if options.get("image") and options.get("system"):
-        raise ValueError("an image takes the place of a system: omit `system`")
-    if options.get("entrypoint") is not None and not options.get("image"):
-        raise ValueError("`entrypoint` replaces that of an image: add `image`")
-    if unknown := options.keys() - CommandOptions.__annotations__:
-        known = ", ".join(CommandOptions.__annotations__)
-        raise TypeError(f"unexpected keyword argument {min(unknown)!r}; the options are {known}")
-    given = {name: value for name, value in options.items() if value is not None}
-    try:
-        checked = msgspec.convert(msgspec.to_builtins(given, enc_hook=os.fspath), CommandOptions)
-    except msgspec.ValidationError as error:
-        raise ValueError(f"invalid option: {error}") from None
     if "inside" not in given:
-        return {"action": "start", "argv": argv, "options": checked}
+        return encode_start(_describe(given, argv=argv))
     if others := given.keys() - {"inside", "env"}:
         raise ValueError(f"a step has its job's partner, files and limits: omit `{min(others)}`")
-    return {"action": "step", "job": given["inside"], "argv": argv, "options": checked}
+    return make_step_request(given["inside"], argv, given.get("env", {}))
 
 
 def make_workspace_request(idle_s: int, options: CommandOptions) -> dict[str, Any]:
     """Raises TypeError or ValueError."""
     if not (isinstance(idle_s, int) and 0 < idle_s <= IDLE_SECONDS_MAX):
         raise ValueError(f"expected `idle` from 1 to {IDLE_SECONDS_MAX} seconds, got {idle_s!r}")
-    for name in ("detach", "retry", "verify", "after", "inside"):
-        if options.get(name):
+    read_argv(["sh"], False, options.get("env"))
+    given = read_keywords(options)
+    for name in ("detach", "inside"):
+        if given.get(name):
             raise ValueError(f"a workspace is one run that lasts with this program: omit `{name}`")
-    # Steps may run anything, so the workspace gets the environment that a shell would.
-    return make_start_request(["sh"], False, DEVNULL, options) | {"idle_s": idle_s}
+    return encode_start(_describe(given, **describe_workspace(idle_s)))
+
+
+def _describe(given: Mapping[str, Any], **fixed: Any) -> Options:
+    try:
+        return read_options(Interface.PYTHON, given, **fixed)
+    except Problem as problem:
+        worded = word_problem(Interface.PYTHON, problem)
+        raise ValueError(": ".join(filter(None, (worded.where, worded.detail)))) from None
+
+
+def encode_start(options: Options) -> dict[str, Any]:
+    return {"action": "start", "options": asdict(options), "interface": options.interface}
+
+
+def make_step_request(
+    job: str, argv: Sequence[str], variables: Mapping[str, str]
+) -> dict[str, Any]:
+    return {"action": "step", "job": job, "argv": argv, "variables": variables}
 
 
 def make_job_request(
@@ -169,7 +213,7 @@ class Handover:
         self._summary: Summary | None = None
         self._action = request["action"]
         request = (
-            {"door": Door.PYTHON}
+            {"interface": Interface.PYTHON}
             | request
             | {
                 "node": self.connection.describe(),

@@ -17,12 +17,11 @@ from functools import partial
 from typing import Any, NoReturn
 
 from econode.exec import session, stages
-from econode.exec.describe.interfaces import Door
-from econode.exec.describe.options import Options, list_paths, read_memory
+from econode.exec.describe.completion import read_consent
+from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.program_display import ProgramDisplay, open_caller
-from econode.folders.consent import Consent
-from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.pool.termination import start_thread
 
 _ENDING_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGKILL)
@@ -31,7 +30,7 @@ _RETRY_SECONDS = 0.1
 
 class _HelperDisplay(ProgramDisplay):
     def __init__(self, request: dict[str, Any], started_pipe: int) -> None:
-        super().__init__(Door(request["door"]), request["is_quiet"])
+        super().__init__(Interface(request["interface"]), request["is_quiet"])
         self._started_pipe = started_pipe
 
     def announce_attended(self, job: str) -> None:
@@ -39,49 +38,22 @@ class _HelperDisplay(ProgramDisplay):
             os.write(self._started_pipe, job.encode())
 
 
-def _read_options(request: dict[str, Any]) -> Options:
-    given = request["options"]
-    idle_s = request.get("idle_s", 0)
-    return Options(
-        argv=request["argv"],
-        idle_s=idle_s,
-        typed_argv=WORKSPACE_ARGV if idle_s else (),
-        on=given.get("on"),
-        cores=given.get("cores"),
-        memory_bytes=read_memory(given.get("memory"), "memory"),
-        variables=given.get("env", {}),
-        budget=given.get("budget"),
-        paths=list_paths(given.get("root"), given.get("include", ()), given.get("outputs", ())),
-        is_detached=given.get("detach", False),
-        is_confirmed=given.get("yes", False),
-        gpus=given.get("gpus"),
-        time_limit_s=given.get("time_limit", 0),
-        may_retry=given.get("retry", False),
-        is_checked=given.get("verify", False),
-        after=given.get("after"),
-        tools=given.get("tools", ()),
-        image=given.get("image") or "",
-        entry_point=given.get("entrypoint"),
-        system=given.get("system"),
-    )
-
-
 def _serve(request: dict[str, Any], display: Display) -> int:
     with session.open_link(partial(open_caller, request["node"]), display) as link:
         if request["action"] == "start":
-            options = _read_options(request)
-            consent = Consent(os.getcwdb(), options.paths)
-            options = stages.complete_options(options, consent, display)
-            return stages.run_command(options, link, consent)
-        from econode.exec.deliver import earlier_job
-
+            options = Options(**request["options"] | {"interface": Interface(request["interface"])})
+            return stages.execute(options, link, read_consent(options))
+        job = request["job"]
         if request["action"] == "step":
-            variables = request["options"].get("env", {})
-            return earlier_job.run_inside(link, request["job"], request["argv"], variables)
-        os.chdir(earlier_job.find_root(link, request["job"]))
+            from econode.exec.workspaces.entrance import run_inside
+
+            return run_inside(link, job, request["argv"], request["variables"])
+        from econode.exec.deliver import earlier_command, job_log, retrieval
+
+        os.chdir(earlier_command.find_root(link, job))
         if request["action"] == "attach":
-            return earlier_job.attach(link, request["job"])
-        return earlier_job.fetch(link, request["job"], bool(request["accept"]), request["accept"])
+            return job_log.attach(link, job)
+        return retrieval.fetch(link, job, bool(request["accept"]), request["accept"])
 
 
 def _exit_with_parent(parent: int, display: Display, is_step: bool) -> None:

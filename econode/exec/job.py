@@ -3,16 +3,18 @@
 This module imports quickly, so that the responses travel while the rest of the command loads.
 """
 
+import os
 import secrets
 import shlex
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from econode.exec import routes as job_routes
 from econode.exec.describe.options import Options
+from econode.exec.display import shorten
 from econode.exec.link import Link
-from econode.exec.place.auction import Auction
+from econode.exec.place.auction import Auction, Ranking
 from econode.exec.place.probes import Probes
 from econode.folders.consent import Consent
 from econode.folders.history import History, locate_history
@@ -27,6 +29,10 @@ from econode.schemas.jobs import (
     JobShown,
 )
 from econode.text.json_text import make_printable
+from econode.text.wording import flag
+
+if TYPE_CHECKING:
+    from econode.folders.project import Project
 
 
 def get_token(job: JobShown) -> str:
@@ -35,24 +41,39 @@ def get_token(job: JobShown) -> str:
 
 
 class OpenJob:
-    """A job of `total` commands at the user's node. Methods raise Problem."""
+    """A job of `total` commands at the user's node. Methods raise Problem.
+
+    All stages share its one open `Project` for each root.
+    """
 
     def __init__(self, options: Options, link: Link, consent: Consent, total: int) -> None:
         self.options = options
         self.link = link
-        self.consent = consent
+        self.display = link.display
         self._notes: tuple[str, ...] = ()
-        typed_argv = options.typed_argv or options.argv or ["--forget"]
+        self._projects: dict[bytes, Project] = {}
+        typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
         name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
-        self.auction = Auction(options, link, name, consent.list_sellers())
+        self.auction = Auction(options, link, name)
         self.probes = Probes(link, options.on)
         self._attempt = secrets.token_hex(16)
         order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
         job = link.call(job_routes.OPEN, order)
-        link.job = job.id
-        if token := get_token(job):
-            consent.token = token
-            self.auction.known_sellers = consent.list_sellers()
+        link.turn_to(job.id)
+        self.short_id = shorten(job.id)
+        self.consent = consent.for_token(get_token(job))
+
+    def close(self) -> None:
+        for project in self._projects.values():
+            project.close()
+
+    def open_project(self, root: bytes) -> "Project":
+        from econode.folders.project import Project  # slow to import
+
+        if root not in self._projects:
+            folder = os.fsdecode(root)
+            self._projects[root] = Project(folder, self.options.variables, self.consent.token)
+        return self._projects[root]
 
     def probe_early(self) -> None:
         for root in self.consent.list_roots():
@@ -82,12 +103,21 @@ class OpenJob:
         )
         return self.link.call(job_routes.REPORT, report)
 
+    def report_abandoned(self, reason: str) -> None:
+        """Tell the node why a bought command is given up. Without a reason, it counts as cancelled.
+
+        So this must precede the cancellation, which makes the node record the job's end.
+        """
+        with suppress(Problem):  # the first error is the one to report
+            if self.link.call(job_routes.SHOW, prefix=self.link.job).state == "running":
+                self.report(reason, failed=1, closed=True)
+
     def add_note(self, line: str) -> None:
         """Have `econode job show` list a line, from the next report on."""
         self._notes = (*self._notes[: NOTES_MAX - 1], make_printable(line)[:REASON_CHARS_MAX])
 
-    def note_award(self, winner: CommandBid) -> None:
+    def note_award(self, ranking: Ranking, winner: CommandBid) -> None:
         """Have `econode job show` list the bids."""
-        lines = self.auction.describe_bids(winner)[:NOTES_MAX]
+        lines = ranking.describe_bids(winner)[:NOTES_MAX]
         self._notes = tuple(make_printable(line)[:REASON_CHARS_MAX] for line in lines)
         self.report()

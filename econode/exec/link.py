@@ -24,7 +24,9 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool.remote.line import Ending, Line
 from econode.pool.remote.runs import PackRequests, Request
 from econode.problem import InvalidBytes, Problem
+from econode.schemas.jobs import JobShown
 from econode.text.peer_names import format_peer_name, name_peer
+from econode.text.wording import Text
 
 _T = TypeVar("_T")
 Sent = tuple[Request, "Future[Ending]"]
@@ -45,17 +47,27 @@ def explain() -> Iterator[None]:
         raise convert_error(error) from error
 
 
+class SellerFailed(Problem):
+    """A seller has refused or failed, for this `reason`. A refusal may have a `RefusalCause`."""
+
+    def __init__(
+        self, name: str, reason: Text, remedy: Text = "", cause: str = "", status: int = 400
+    ) -> None:
+        super().__init__("seller-failed", f"{name}: " + reason, remedy=remedy, status=status)
+        self.reason = reason
+        self.cause = cause
+
+
 class Link:
     """A thread-safe connection to the local node, which forwards requests to sellers.
 
-    Set `job`, the id of the job, before anything goes to a seller. `open_caller` connects to the
+    Requests to sellers belong to the `job` of the last `turn_to`. `open_caller` connects to the
     node, or raises Problem.
     """
 
-    job = ""
-
     def __init__(self, open_caller: Callable[[], Caller], display: Display) -> None:
         self.display = display
+        self.job = ""
         self._open_caller = open_caller
         self._caller = self._open_caller()
         self._lock = threading.Lock()
@@ -83,6 +95,14 @@ class Link:
             with suppress(Problem):  # after a restart it may have another port
                 self._caller = self._open_caller()
 
+    def find_job(self, prefix: str) -> JobShown | None:
+        try:
+            return self.call(routes.SHOW, prefix=prefix)
+        except Problem as problem:
+            if problem.type == "not-found":
+                return None
+            raise
+
     def make_seller(self, peer: str) -> "Seller":
         name = format_peer_name(peer, None)
         with suppress(Problem):  # its id names it, too
@@ -100,9 +120,10 @@ class Link:
         return self._names[peer]
 
     def turn_to(self, job: str) -> None:
-        """Let all further requests belong to another job."""
-        self.runs.close()
-        self.runs = PackRequests()
+        """Let all further requests belong to this job."""
+        if self.job not in ("", job):
+            self.runs.close()
+            self.runs = PackRequests()
         self.job = job
 
     def connect(self) -> None:
@@ -191,8 +212,8 @@ class Seller:
         """Whether the owner trusts this seller now. It waits while the own node restarts."""
         return self.peer in self.link.call_patiently(TRUSTED).peers
 
-    def make_problem(self, detail: str, remedy: str = "") -> Problem:
-        return Problem("seller-failed", f"{self.name}: {detail}", remedy=remedy)
+    def make_problem(self, reason: Text, remedy: Text = "", cause: str = "") -> SellerFailed:
+        return SellerFailed(self.name, reason, remedy, cause)
 
     def to_depot(self) -> "Seller":
         """The user's own node, as the place to which this seller's files are uploaded for later."""
@@ -209,13 +230,13 @@ class Seller:
 
 
 def decode_response(
-    data: bytes, response_type: type[_T], make_problem: Callable[[str], Problem]
+    data: bytes, response_type: type[_T], make_problem: Callable[[Text, Text, str], Problem]
 ) -> _T:
     """Decode a seller's response. Raises Problem for a refusal, and for anything unexpected."""
     try:
         response: _T | messages.Refusal = messages.decode(data, response_type | messages.Refusal)
     except InvalidBytes as error:
-        raise make_problem(str(error)) from None
+        raise make_problem(str(error), "", "") from None
     if isinstance(response, messages.Refusal):
-        raise make_problem(response.detail)
+        raise make_problem(response.detail, "", response.read_cause())
     return response

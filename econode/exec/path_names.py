@@ -8,17 +8,23 @@ from dataclasses import dataclass
 
 from econode.folders.scope import is_within
 from econode.text.quantities import format_count
+from econode.text.wording import Message, Text, flag, join
 
 NAMES_SHOWN = 8
 """The most items of one list in a message."""
 
 
-def join_few(items: Sequence[str], separator: str = ", ", full_list: str = "") -> str:
+def list_few(items: Sequence[Text], separator: str = ", ", full_list: Text = "") -> Message:
     """Join the first items, and count the others. `full_list` is a command that lists them all."""
-    text = separator.join(items[:NAMES_SHOWN])
+    text = join(separator, items[:NAMES_SHOWN])
     if (more := len(items) - NAMES_SHOWN) <= 0:
         return text
-    return f"{text} and {more:,} more" + (f", which {full_list} lists" if full_list else "")
+    return text + f" and {more:,} more" + (full_list and ", which " + full_list + " lists")
+
+
+def join_few(items: Sequence[str], separator: str = ", ", full_list: str = "") -> str:
+    """Like `list_few`, for plain texts."""
+    return str(list_few(items, separator, full_list))
 
 
 @dataclass(frozen=True)
@@ -35,17 +41,26 @@ class PathNames:
             location = os.path.relpath(location, self.working_folder)
         return os.fsdecode(location)
 
-    def quote(self, path: bytes) -> str:
+    def to_argument(self, path: bytes) -> str:
         shown = self.show(path)
-        return shlex.quote(f"./{shown}" if shown.startswith("-") else shown)
+        return f"./{shown}" if shown.startswith("-") else shown
 
-    def list_each(self, paths: Iterable[bytes], full_list: str = "") -> str:
-        """Name the first paths singly. `full_list` is a command that lists them all."""
-        return join_few([self.show(path) for path in sorted(set(paths))], full_list=full_list)
+    def quote(self, path: bytes) -> str:
+        return shlex.quote(self.to_argument(path))
 
-    def list_includes(self, paths: Collection[bytes]) -> str:
+    def list_each(self, paths: Iterable[bytes]) -> str:
+        """Name the first paths singly."""
+        return join_few([self.show(path) for path in sorted(set(paths))])
+
+    def list_few(self, paths: Iterable[bytes]) -> Message:
+        """Like `list_each`, for paths that `--dry-run` lists in full."""
+        return list_few([self.show(x) for x in sorted(set(paths))], full_list=flag("--dry-run"))
+
+    def list_includes(self, paths: Sequence[bytes]) -> Message:
         """The options that send these paths."""
-        return join_few([f"--include {self.quote(path)}" for path in paths], " ")
+        options = flag("--include", *map(self.to_argument, paths[:NAMES_SHOWN]))
+        more = len(paths) - NAMES_SHOWN
+        return options + f" and {more:,} more" if more > 0 else options
 
     def summarize(self, paths: Collection[bytes], full_list: str = "") -> str:
         """Name a few paths each, and many by their folders or endings."""
@@ -74,8 +89,9 @@ class PathNames:
         name, is_nested, _ = path.removeprefix(base).partition(b"/")
         return base + (name if is_nested else b"*" + os.path.splitext(name)[1])
 
-    def summarize_reasons(self, reasons: Mapping[bytes, str]) -> str:
+    def summarize_reasons(self, reasons: Mapping[bytes, Text]) -> Message:
         paths = defaultdict(list)
         for path, reason in reasons.items():
             paths[reason].append(path)
-        return join_few([f"{self.summarize(paths[x])} ({x})" for x in sorted(paths)], "; ")
+        items = [f"{self.summarize(paths[x])} (" + x + ")" for x in sorted(paths, key=str)]
+        return list_few(items, "; ")

@@ -8,12 +8,13 @@ from econode.client.address import Place
 from econode.client.caller import Caller
 from econode.client.plain_transport import PlainTransport
 from econode.client.transport import Blocking, finish
-from econode.exec.describe.interfaces import Door, rename_options
+from econode.exec.describe.option import Interface
 from econode.exec.display import Display
 from econode.exec.link import explain
 from econode.formats.commands.messages import STDERR
 from econode.problem import Problem
 from econode.text.json_text import make_printable
+from econode.text.wording import flag
 
 _PATIENCE_SECONDS = 20.0
 """How long a request waits for a node that restarts. A command that has begun waits for ever."""
@@ -22,17 +23,13 @@ _PATIENCE_SECONDS = 20.0
 class ProgramDisplay(Display):
     """Asks nothing. If it `is_quiet`, standard error gets only the command's own bytes."""
 
-    def __init__(self, door: Door, is_quiet: bool) -> None:
-        super().__init__(self._print_unless_quiet)
-        self._door = door
+    def __init__(self, interface: Interface, is_quiet: bool) -> None:
+        super().__init__(self._print_unless_quiet, interface)
         self._is_quiet = is_quiet
 
     def _print_unless_quiet(self, line: str) -> None:
         if not self._is_quiet:
             os.write(STDERR, f"{make_printable(line)}\n".encode())
-
-    def print_status(self, text: str) -> None:
-        super().print_status(rename_options(text, self._door))
 
     def reset_terminal(self) -> None:
         if self._is_quiet:
@@ -44,10 +41,8 @@ class ProgramDisplay(Display):
 
     def note_problem(self, problem: Problem) -> None:
         if problem.type == "not-confirmed":
-            problem.remedy = "--yes agrees that the partner can read it"
+            problem = problem.reword(remedy=flag("--yes") + " agrees that the partner can read it")
         super().note_problem(problem)
-        fields = self.summary.error or {}
-        self.summary.error = {name: rename_options(x, self._door) for name, x in fields.items()}
 
     def report_problem(self, problem: Problem) -> None:
         self.note_problem(problem)

@@ -8,7 +8,6 @@ from econode.client.caller import Caller
 from econode.exec import routes
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display
 from econode.exec.link import Link
-from econode.exec.summary import Summary
 from econode.problem import Problem
 
 
@@ -20,7 +19,7 @@ def open_link(open_caller: Callable[[], Caller], display: Display) -> Iterator[L
             yield link
         finally:
             if link.job:
-                note_job(link, display.summary)
+                note_job(link, display)
 
 
 def perform(action: Callable[[Display], int], display: Display) -> int:
@@ -41,14 +40,10 @@ def perform(action: Callable[[Display], int], display: Display) -> int:
             display.reset_terminal()
 
 
-def note_job(link: Link, summary: Summary) -> None:
-    summary.job = link.job
+def note_job(link: Link, display: Display) -> None:
+    job = None
     try:
         job = link.call(routes.SHOW, prefix=link.job)
     except Problem as problem:
-        summary.notes.append(f"the cost is unknown: {problem.detail}")
-        return
-    summary.cost = job.cost
-    if job.command is not None:
-        summary.partner = job.command.seller
-        summary.folder = summary.folder or job.command.folder
+        display.summary.notes.append(f"the cost is unknown: {problem.detail}")
+    display.note_job(link.job, job)

@@ -79,7 +79,7 @@ def upload(
         _send(seller, list(compress(list_keys(), lacking.flags)), source.read, display)
         if isinstance(source, LocalChunks) and source.has_trusted:
             # A write through a mapping may leave no trace in a file's times.
-            source.scanned_ns = 0
+            source.distrust_times()
             if not (lacking := seller.ask(Offer(recipe), Lacking)).of_files:
                 raise seller.make_problem(_LIST_LOST)
             _send(seller, list(compress(list_keys(), lacking.flags)), source.read, display)

@@ -7,10 +7,12 @@ kept outside the project, for each seller's key. The owner's answers count for t
 
 import os
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import closing
+from copy import copy
 from itertools import product
 from pathlib import Path
+from typing import Self
 
 from econode.folders.history import History
 from econode.folders.repository import find_repository
@@ -26,6 +28,7 @@ from econode.folders.scope import (
 from econode.folders.settings import find_settings
 from econode.problem import Problem
 from econode.project.languages import is_test_runners
+from econode.text.wording import Text, flag
 
 SELLERS_TOPIC = "sellers"
 _FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
@@ -44,10 +47,10 @@ class Consent:
         check_root(working_folder)
         self.working_folder = working_folder
         self.token = ""
-        """The id of the acting token, once the node has named it."""
+        """The id of the acting token; empty for the owner."""
         self.settings_file, self.settings = find_settings(Path(os.fsdecode(working_folder)))
         self._granted = {
-            self._resolve(kind, text, working_folder, f"--{kind}") for kind, text in typed
+            self._resolve(kind, text, working_folder, flag(f"--{kind}")) for kind, text in typed
         }
         self.proposed: set[Extra] = set()
         """The extras that the repository, its settings or the command suggest."""
@@ -57,7 +60,20 @@ class Consent:
         self.widest_root = self.make_scope(self.proposed).root
         self._check_paths()
 
-    def _resolve(self, kind: ExtraKind, text: str, base: bytes, where: str) -> Extra:
+    def for_token(self, token: str) -> Self:
+        """The same paths and proposals, with the answers that count for a token."""
+        consent = copy(self)
+        consent.token = token
+        return consent
+
+    def propose(self, extras: Iterable[Extra]) -> None:
+        self.proposed.update(extras)
+
+    def propose_models(self, names: Mapping[Extra, str]) -> None:
+        self.models |= names
+        self.propose(names)
+
+    def _resolve(self, kind: ExtraKind, text: str, base: bytes, where: Text) -> Extra:
         path = os.path.normpath(os.path.join(base, os.fsencode(os.path.expanduser(text))))
         real = os.path.realpath(path)
         if kind is ExtraKind.ROOT:
@@ -106,11 +122,11 @@ class Consent:
             shown = os.fsdecode(path)
             if kind is ExtraKind.OUTPUTS and not is_within(path, self.widest_root):
                 detail = f"expected a folder within the project, got {shown!r}"
-                raise Problem("invalid-request", detail, where="--outputs")
+                raise Problem("invalid-request", detail, where=flag("--outputs"))
             if kind is ExtraKind.INCLUDE and path != root and is_within(root, path):
                 detail = f"expected a path beside the project or within it, got {shown!r}"
-                remedy = "--root sends a folder above the current one"
-                raise Problem("invalid-request", detail, where="--include", remedy=remedy)
+                remedy = flag("--root") + " sends a folder above the current one"
+                raise Problem("invalid-request", detail, where=flag("--include"), remedy=remedy)
 
     def make_scope(self, agreed: Iterable[Extra]) -> Scope:
         """The scope with these extras. Those that the settings no longer propose do not count."""

@@ -158,7 +158,7 @@ class Delivery:
         own = set(filter(self._baseline.terms.is_git_stand_in, changes))
         if commands := sorted({f"git {x}" for x in map(read_unanswered, own) if x}):
             named = ", ".join(commands[:_NAMED_MAX])
-            remark = f"only the commit was known there, too little for {named}. {SEND_HISTORY}"
+            remark = f"only the commit was known there, too little for {named}. " + SEND_HISTORY
             self.report.remarks[b".git"] = remark
         elif own:
             self.report.remarks[b".git"] = _GIT_STAYS

@@ -31,10 +31,11 @@ from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.filtering import Omission
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.project.secret_files import holds_key
+from econode.text.wording import flag
 
 SEND_HISTORY = (
     f"A line !.git in {IGNORE_FILE} sends the whole repository, if the run has its top folder;"
-    " --with git brings git"
+    " " + flag("--with", "git") + " brings git"
 )
 _WITHHELD = b"(withheld)"
 _ESCAPES = dict(zip(b'\a\b\t\n\v\f\r"\\', b'abtnvfr"\\', strict=True))

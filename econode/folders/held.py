@@ -218,3 +218,10 @@ def group_by_unit(records: Iterable[Held]) -> list[list[Held]]:
 
 def _decode(values: Iterable[bytes]) -> list[Held]:
     return [msgspec.msgpack.decode(value, type=Held) for value in values]
+
+
+def list_paths(records: Collection[Held]) -> set[bytes]:
+    """The paths of held changes, without the folders that their files imply."""
+    paths = {held.entry.path for held in records}
+    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
+    return files | (paths - {parent for path in paths for parent in list_parents(path)})

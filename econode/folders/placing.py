@@ -21,6 +21,7 @@ from econode.machine.syncing import sync_path
 from econode.project.file_sets import remove_journal_suffix
 from econode.project.filtering import CACHE_FOLDERS
 from econode.project.writing import move_file
+from econode.text.wording import Text
 
 EXECUTE_BITS = 0o111
 
@@ -45,7 +46,7 @@ class Report:
     held: list[Held] = field(default_factory=list)
     refused: dict[bytes, str] = field(default_factory=dict)
     """Why a change was neither applied nor newly held."""
-    remarks: dict[bytes, str] = field(default_factory=dict)
+    remarks: dict[bytes, Text] = field(default_factory=dict)
     """Other ways in which a path differs from what a run at home would leave."""
     discarded: set[bytes] = field(default_factory=set)
     lost: set[bytes] = field(default_factory=set)

@@ -233,6 +233,10 @@ class LocalChunks:
             if offset >= chunking.LARGE_BYTES:
                 self._large[entry.path] = entry
 
+    def distrust_times(self) -> None:
+        """From now on, hash all that is read."""
+        self.scanned_ns = 0
+
     def read(self, keys: Sequence[bytes]) -> list[bytes]:
         """The chunks with these keys. Raises FileChanged."""
         return [self._generated.get(key) or self._read(key, *self.offsets[key]) for key in keys]

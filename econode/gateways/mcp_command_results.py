@@ -19,7 +19,7 @@ _ITEM_CHARS_MAX = 500
 class CommandResult:
     """A command's state. `cost` is in credits. `stopped` says why Econode has ended it. Files that
     have `arrived` are in the folder. Those `held` wait for the owner, and those that `stayed_home`
-    were not sent."""
+    were not sent. `check` has the verdict of a checked command."""
 
     job: str
     running: bool
@@ -33,6 +33,8 @@ class CommandResult:
     not_delivered: list[str]
     stayed_home: list[str]
     notes: list[str]
+    failed_inputs: list[str]
+    check: str
 
 
 def describe(summary: Summary, output: str) -> CommandResult:
@@ -50,6 +52,8 @@ def describe(summary: Summary, output: str) -> CommandResult:
         not_delivered=_list_reasons(summary.not_delivered),
         stayed_home=_list_reasons(summary.stayed_home),
         notes=_cut_list(summary.notes[-_LISTED_MAX:]),
+        failed_inputs=_list_reasons(summary.failed_inputs),
+        check=f"{check['verdict']}: {check['detail']}" if (check := summary.check) else "",
     )
 
 

@@ -1,20 +1,22 @@
 """The MCP tools that run commands at partners, in one folder.
 
-The owner fixes the folder and the partners. No tool has an argument for a path, a partner or a
-consent, and none accepts held files. A line always goes to the partner's `sh`, so that launchers
-such as `uv run` execute nothing on this machine.
+The owner fixes the folder and the partners. No tool has an argument for a partner, a consent or a
+path outside the folder, and none accepts held files. A line always goes to the partner's `sh`, so
+that launchers such as `uv run` execute nothing on this machine.
 """
 
+import base64
+import inspect
 import os
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import count
 from pathlib import Path
 from subprocess import DEVNULL, PIPE, STDOUT
-from typing import Annotated, Any
+from typing import Annotated, Any, TypeVar
 
 import anyio
 from anyio.abc import TaskGroup
@@ -24,16 +26,25 @@ from econode import async_commands
 from econode.async_commands import AsyncCommand
 from econode.connection import Connection
 from econode.errors import CommandFailed, Error
-from econode.exec.describe.interfaces import Door
+from econode.exec.describe.forms import SWITCH
+from econode.exec.describe.interfaces import (
+    describe_option,
+    describe_workspace,
+    list_offered,
+    read_options,
+    word_problem,
+)
+from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.handover import (
-    CommandOptions,
+    encode_start,
     make_job_request,
-    make_start_request,
-    make_workspace_request,
+    make_step_request,
 )
 from econode.exec.summary import Summary
 from econode.formats.commands.steps import IDLE_SECONDS
 from econode.gateways.mcp_command_results import CommandResult, Transcript, describe
+from econode.problem import Problem
 
 WAIT_S = 40.0
 """Default seconds that a tool waits for a result, below the one-minute timeout of MCP clients."""
@@ -46,6 +57,7 @@ Wait = Annotated[
 _ID_PATTERN = "^[0-9a-f]{12,64}(-[0-9]{1,9})?$"
 """A step's id is that of its job, and a number."""
 _JobId = Annotated[str, Field(pattern=_ID_PATTERN, description="From run_command.")]
+_F = TypeVar("_F", bound=Callable[..., Any])
 _Begin = Callable[["_Followed"], Awaitable[AsyncCommand]]
 
 
@@ -67,6 +79,21 @@ class _Followed:
     has_ended: anyio.Event = field(default_factory=anyio.Event)
 
 
+def add_options(tool: _F) -> _F:
+    """Replace a tool's `**` parameter by one for each option that MCP offers."""
+    line, *others, _ = inspect.signature(tool).parameters.values()
+    added = []
+    for option, (name, form, default) in list_offered(Interface.MCP).items():
+        default = False if form is SWITCH else default
+        facts = Field(**form.bounds, description=describe_option(Interface.MCP, option))
+        type_: Any = Annotated[form.type | None if default is None else form.type, facts]
+        kind = inspect.Parameter.POSITIONAL_OR_KEYWORD
+        added.append(inspect.Parameter(name, kind, default=default, annotation=type_))
+    parameters = [line, *added, *others]
+    vars(tool)["__signature__"] = inspect.Signature(parameters, return_annotation=CommandResult)
+    return tool
+
+
 class CommandTools:
     """Without `partners`, only those who have had the `folder` before get it."""
 
@@ -82,7 +109,7 @@ class CommandTools:
         self._latest: _Followed | None = None
         self._step_numbers = count(1)
         self._workspace: _Followed | None = None
-        self._workspace_options: CommandOptions = {}
+        self._workspace_options: Options | None = None
 
     @asynccontextmanager
     async def serve(self, _: object) -> AsyncIterator[None]:
@@ -96,19 +123,6 @@ class CommandTools:
         command: Annotated[
             str, Field(pattern=r"^[^\x00]+$", max_length=100_000, description="A line for sh.")
         ],
-        budget: Annotated[
-            int | None, Field(ge=0, le=1 << 50, description="The most credits to spend.")
-        ] = None,
-        cores: Annotated[
-            int | None, Field(ge=1, le=512, description="Cores to reserve. Default: idle ones.")
-        ] = None,
-        memory: Annotated[str | None, Field(description="Memory to reserve: 8GiB.")] = None,
-        tools: Annotated[
-            Sequence[str], Field(description="Missing programs to bring from conda-forge (--with).")
-        ] = (),
-        detach: Annotated[
-            bool, Field(description="Return its id at once; it outlasts the session.")
-        ] = False,
         workspace: Annotated[
             bool, Field(description="Run it in this session's lasting container.")
         ] = False,
@@ -117,6 +131,7 @@ class CommandTools:
             Field(pattern="^[0-9a-f]{12,64}$", description="A running job to run it in."),
         ] = None,
         wait_seconds: Wait = WAIT_S,
+        **given: Any,
     ) -> CommandResult:
         """Run a shell command on a partner's Linux machine, for credits. The project's folder and
         Python environment go along as they are now, and changed data comes back. Changed code is
@@ -127,17 +142,12 @@ class CommandTools:
         `workspace`, calls share one: servers started with `&`, /tmp and installed packages last,
         and your edits arrive before each call. The first such call sets its options. It costs at
         least one core's rate, also while idle, until the session ends, ten minutes pass without a
-        call, or you give its id (`job` without the ending -N) to cancel_command."""
-        options: CommandOptions = {"budget": budget, "cores": cores, "memory": memory}
-        options["tools"] = list(tools)
-        if detach and (workspace or inside):
-            remedy = "end the line with & instead"
-            raise Error("invalid-request", "a step cannot be detached", remedy=remedy)
-        if inside and (workspace or any(options.values())):
-            remedy = "give only `command` and `inside`"
-            raise Error("invalid-request", "a step has its job's container", remedy=remedy)
-        arguments = command, budget, cores, memory, tuple(tools), detach, workspace, inside
-        until = anyio.current_time() + (0 if detach else wait_seconds)
+        call, or you give its id (`job` without the ending -N) to cancel_command.
+
+        With `each`, the line must use a placeholder, as in `gzip -k {}`."""
+        options = self._describe(command, given, workspace, inside)
+        arguments = command, options, inside
+        until = anyio.current_time() + (0 if options.is_detached else wait_seconds)
         job = self._latest
         if job and job.lost_call == arguments and not job.has_ended.is_set():
             job.notes.append("this is the run of your last call, which has the files of that time")
@@ -145,7 +155,7 @@ class CommandTools:
             begin = partial(self._start_step, command, inside, options)
             job = self._follow(_Followed(step=f"-{next(self._step_numbers)}"), begin)
         else:
-            job = self._follow(_Followed(), partial(self._start, command, options, detach))
+            job = self._follow(_Followed(), partial(self._start, options))
         self._latest = job
         job.lost_call = None
         try:
@@ -156,38 +166,57 @@ class CommandTools:
 
     async def _spawn(self, request: dict[str, Any]) -> AsyncCommand:
         streams = {"cwd": self.folder, "stdin": DEVNULL, "stdout": PIPE, "stderr": STDOUT}
-        return await async_commands.spawn(request | {"door": Door.MCP}, self._connect(), **streams)
+        return await async_commands.spawn(
+            request | {"interface": Interface.MCP}, self._connect(), **streams
+        )
 
-    def _add_owners(self, options: CommandOptions) -> CommandOptions:
-        on = self._partners or None
-        return {**options, "root": self.folder, "on": on, "yes": bool(self._partners)}
+    def _describe(
+        self, line: str, given: dict[str, Any], is_workspace: bool, inside: str | None
+    ) -> Options:
+        """The command, or with `is_workspace` its workspace. Raises Error."""
+        if given.get("detach") and (is_workspace or inside):
+            remedy = "end the line with & instead"
+            raise Error("invalid-request", "a step cannot be detached", remedy=remedy)
+        if inside and (is_workspace or any(given.values())):
+            remedy = "give only `command` and `inside`"
+            raise Error("invalid-request", "a step has its job's container", remedy=remedy)
+        fixed = describe_workspace(IDLE_SECONDS) if is_workspace else {"argv": ("sh", "-c", line)}
+        owners = {
+            "root": self.folder,
+            "on": self._partners or None,
+            "is_confirmed": bool(self._partners),
+        }
+        try:
+            return read_options(Interface.MCP, given, **fixed, **owners)
+        except Problem as problem:
+            worded = word_problem(Interface.MCP, problem)
+            raise Error(worded.type, worded.detail, worded.where, worded.remedy) from None
 
-    async def _start(
-        self, line: str, options: CommandOptions, is_detached: bool, job: _Followed
-    ) -> AsyncCommand:
-        options = self._add_owners({**options, "detach": is_detached})
-        started = await self._spawn(make_start_request(line, True, DEVNULL, options))
-        if not is_detached:
+    async def _start(self, options: Options, job: _Followed) -> AsyncCommand:
+        if options.after is not None:
+            options = replace(options, after=await self._check_own(options.after))
+        started = await self._spawn(encode_start(options))
+        if not options.is_detached:
             return started
         async with started:
             job.id = started.job
         return await self._attach(job)
 
     async def _start_step(
-        self, line: str, inside: str | None, options: CommandOptions, step: _Followed
+        self, line: str, inside: str | None, options: Options, step: _Followed
     ) -> AsyncCommand:
         job = await (self._check_own(inside) if inside else self._open_workspace(options, step))
-        return await self._spawn(make_start_request(line, True, DEVNULL, {"inside": job}))
+        return await self._spawn(make_step_request(job, ("sh", "-c", line), {}))
 
-    async def _open_workspace(self, options: CommandOptions, step: _Followed) -> str:
+    async def _open_workspace(self, options: Options, step: _Followed) -> str:
         space = self._workspace
         if space is None or space.has_ended.is_set():
             if space is not None and space.id:
                 step.notes.append("the last workspace has ended, so this one starts afresh")
-            request = make_workspace_request(IDLE_SECONDS, self._add_owners(options))
+            request = encode_start(options)
             space = self._workspace = self._follow(_Followed(), lambda _: self._spawn(request))
             self._workspace_options = options
-        elif any(options.values()) and options != self._workspace_options:
+        elif options not in (self._workspace_options, self._describe("", {}, True, None)):
             remedy = f"leave them out, or first end it by cancel_command with {space.id[:12]}"
             raise Error("invalid-request", "the workspace has other options", remedy=remedy)
         await space.is_settled.wait()
@@ -242,8 +271,13 @@ class CommandTools:
         prefix = prefix.partition("-")[0]
         async with self._connect() as node:
             job = await node.ask("GET", f"/v1/jobs/{prefix}")
-        is_followed = any(followed.id == job["id"] for followed in self._jobs)
-        if not is_followed and (job["command"] or {}).get("folder") != self.folder:
+            if any(followed.id == job["id"] for followed in self._jobs):
+                return str(job["id"])
+            folder = (job["command"] or {}).get("folder")
+            if job["detached"] and not job["command"]:
+                sweep = await node.ask("GET", f"/v1/jobs/{prefix}/sweep")
+                folder = os.fsdecode(base64.b64decode(sweep["folder"]))
+        if folder != self.folder:
             raise Error("not-found", f"job {prefix} was not started in the folder {self.folder}")
         return str(job["id"])
 
@@ -291,7 +325,11 @@ class CommandTools:
             await job.is_settled.wait()
         if not (job.id or job.is_settled.is_set()):
             remedy = "call follow_command without `job`; the command runs only once"
-            raise Error("not-started", "the folder is still being sent", remedy=remedy)
+            raise Error(
+                "not-started",
+                "the folder is still being sent, or it waits for `after`",
+                remedy=remedy,
+            )
         if offset is None or offset >= job.transcript.length:
             with anyio.move_on_after(until - anyio.current_time()):
                 await job.has_ended.wait()

@@ -23,7 +23,7 @@ from econode.async_node import AsyncNode
 from econode.connection import Connection
 from econode.errors import Error, NotRunning
 from econode.gateways.mcp_calls import Calls
-from econode.gateways.mcp_commands import WAIT_S, CommandTools, Wait
+from econode.gateways.mcp_commands import WAIT_S, CommandTools, Wait, add_options
 from econode.gateways.mcp_memory import MemoryTools
 from econode.version import get_version
 from econode.work import FINAL_STATES, Result
@@ -308,7 +308,8 @@ def make_server(
         read_only_hint=False, destructive_hint=False, idempotent_hint=True
     )
     if commands is not None:
-        server.add_tool(_with_tool_errors(commands.run_command), annotations=destructive)
+        run_command = add_options(_with_tool_errors(commands.run_command))
+        server.add_tool(run_command, annotations=destructive)
         for tool in (commands.follow_command, commands.fetch_files, commands.cancel_command):
             server.add_tool(_with_tool_errors(tool), annotations=destructive_idempotent)
     if not memory_only:

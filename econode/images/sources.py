@@ -16,13 +16,15 @@ from econode.folders.chunking import make_stamp
 from econode.images.indexes import Locate, choose_image
 from econode.images.unpacking import Archive, BadImage, Budget, explain_damage
 from econode.project.image_files import is_sif
+from econode.text.wording import flag
 
 _ENGINES = ("docker", "podman")
 _ENGINE_SECONDS = 60
 _LOOKS_LIKE_PATH = re.compile(r"^[./~]|\.(tar|tgz|gz|zst|sif)(:|$)")
 _SIF_REMEDY = (
     "name the Docker image that it was built from; or convert it by `apptainer build --sandbox"
-    " tree FILE` and `tar -C tree -c . | docker import - NAME`, and give its variables by --env"
+    " tree FILE` and `tar -C tree -c . | docker import - NAME`, and give its variables by "
+    + flag("--env")
 )
 
 

@@ -14,6 +14,8 @@ from typing import IO, Any, cast
 
 import zstandard
 
+from econode.text.wording import Text, flag
+
 IMAGE_BYTES_MAX = 1_000 * 10**9
 """Far above any seller's usual quota, which decides."""
 ENTRIES_MAX = 750_000
@@ -31,7 +33,7 @@ _DAMAGE = (
 class BadImage(Exception):
     """The image cannot be used."""
 
-    def __init__(self, detail: str, remedy: str = "save or build the image again") -> None:
+    def __init__(self, detail: str, remedy: Text = "save or build the image again") -> None:
         super().__init__(detail)
         self.detail = detail
         self.remedy = remedy
@@ -48,7 +50,7 @@ class Budget:
         """Raises BadImage."""
         self._bytes += size
         self._entries += entries
-        remedy = "make it smaller, and send large data by --include"
+        remedy = "make it smaller, and send large data by " + flag("--include")
         if self._bytes > IMAGE_BYTES_MAX:
             raise BadImage(f"it unpacks to more than {IMAGE_BYTES_MAX // 10**9} GB", remedy)
         if self._entries > ENTRIES_MAX:

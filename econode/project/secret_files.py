@@ -8,7 +8,6 @@ number of bytes. The time is therefore linear. See docs/adr/0097-recognising-sec
 
 import base64
 import codecs
-import csv
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -302,6 +301,8 @@ def _has_secret_column(lower: bytes) -> bool:
     if not lines or not re.fullmatch(rb"[\w \"'()/.,;\t-]+", lines[0]):
         return False
     delimiter = chr(max(b",;\t", key=lines[0].count))
+    import csv  # most projects never need it
+
     headings, *rows = csv.reader((line.decode("latin-1") for line in lines), delimiter=delimiter)
     columns = [i for i, name in enumerate(headings) if _SECRET_NAME.search(name.strip().encode())]
     cells = (row[i].strip() for row in rows if len(row) == len(headings) > 1 for i in columns)

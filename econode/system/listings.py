@@ -27,6 +27,7 @@ from econode.machine.machine_size import count_cores
 from econode.problem import Problem
 from econode.system import stamps
 from econode.system.parts import Part
+from econode.text.wording import flag
 
 if TYPE_CHECKING:
     from econode.system.packages import Packages
@@ -162,7 +163,7 @@ class PartCache:
                 "too-large",
                 f"expected at most {limit:,} {unit}, got {count:,}",
                 where=os.fsdecode(self.part.top),
-                remedy="--no-system uses the partner's system",
+                remedy=flag("--no-system") + " uses the partner's system",
             )
 
     @contextmanager

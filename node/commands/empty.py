@@ -17,7 +17,7 @@ _MAY_BE_EMPTY_IN_VERBS = {
     "key": ("doc put", "doc delete"),
     "command": ("lock", "elect", "once", "exec", "job shell"),
     "data": ("run",),
-    "entrypoint": ("exec",),
+    "entry_point": ("exec",),
 }
 
 

@@ -21,7 +21,6 @@ from econode.environments.description import (
     decode_description,
     describe_left_out,
 )
-from econode.environments.program_packages import suggest_option
 from econode.errors import Error
 from econode.formats.commands.container_paths import find_mount_obstacle, is_within
 from econode.formats.commands.system_messages import System
@@ -37,14 +36,13 @@ from node.environments.processor import name_microarchitecture
 from node.home.config import Config
 from node.home.folder import NATIVE_NAME
 from node.native import python_downloads, wheels
-from node.native.environments import Fill, Plan
+from node.native.environments import Fill, Plan, ReportProgress
 from node.native.interpreters import OWN, Interpreter
 from node.work.executor import Executor
 from node.work.runners.native import find_native
 
 MISSING_WHEELS_MAX = 4_096
 _MISSING_WHEEL_RETRY_SECONDS = 600.0
-_Report = Callable[[str], None]
 
 
 class PreparedEnvironment(NamedTuple):
@@ -75,8 +73,8 @@ class _Request(NamedTuple):
     wanted: Description
     lock: Lock | None
     buyer: bytes
-    report: _Report
-    warn: _Report
+    report: ReportProgress
+    warn: Callable[[str], None]
     stack: AsyncExitStack
     with_credentials: bool
 
@@ -118,7 +116,17 @@ def _check_fit(environment: Description, channels: Sequence[str]) -> None:
         detail = (
             f"the environment is for {environment.machine}, and the seller's machine is {MACHINE}"
         )
-        raise RunFailed("unreachable", f"{detail}; choose another seller with --on")
+        raise RunFailed("unreachable", f"{detail}; choose another seller")
+
+
+def can_start(description: bytes, program: str) -> bool:
+    """Whether this machine, or an environment without an obstacle, has a program.
+
+    `program` is empty if it comes with the buyer's folder.
+    """
+    if description and _provides(_decode(description)[0], program):
+        return True
+    return not program or has_program(program)
 
 
 def _provides(environment: Description, program: str) -> bool:
@@ -160,24 +168,16 @@ class Builder:
             nursery.start_soon(self._cache.run)
             nursery.start_soon(self._compiler.run)
 
-    async def find_obstacle(self, description: bytes, program: str) -> str:
-        """Why the command cannot run here, with a remedy; empty if no reason is known.
-
-        `program` is empty if it comes with the buyer's folder.
-        """
-        if description:
-            try:
+    async def find_obstacle(self, description: bytes) -> str:
+        """Why an environment cannot be built here, with a remedy; empty if no reason is known."""
+        try:
+            if description:
                 environment, lock = _decode(description)
                 if not environment.is_optional:
                     await self._check_support(environment, lock)
-            except RunFailed as failure:
-                return str(failure)
-            if _provides(environment, program):
-                return ""
-        if not program or has_program(program):
-            return ""
-        remedy = suggest_option(program) or "bring it in your folder or in your environment"
-        return f"the seller has no program {program[:200]!r}; {remedy}"
+        except RunFailed as failure:
+            return str(failure)
+        return ""
 
     async def describe_target(self, description: bytes, grants: Grants) -> Target:
         """This machine as a buyer with `grants` sees it. `description` has no obstacle."""
@@ -212,8 +212,8 @@ class Builder:
         description: bytes,
         buyer: bytes,
         path: str,
-        report: _Report,
-        warn: _Report,
+        report: ReportProgress,
+        warn: Callable[[str], None],
         with_credentials: bool,
     ) -> AsyncIterator[PreparedEnvironment]:
         """Build an environment if necessary, and keep it during the block. Raises RunFailed.

@@ -41,6 +41,8 @@ ENTRIES_MAX = 500_000
 BYTECODE_BYTES_MAX = 256 << 20
 _BYTECODE_ENTRIES_MAX = ENTRIES_MAX // 25
 DOWNLOADS_MAX = 6
+ReportProgress = Callable[[str, bool], None]
+"""Gets the state of a build in words, and whether that state matters only while it lasts."""
 _PROGRESS_SECONDS = 10.0
 _SMALL_CACHE_BYTES = 10 << 30
 _HEADROOM_BYTES = 5 << 30
@@ -178,7 +180,7 @@ class Environments:
 
     @asynccontextmanager
     async def hold_folder(
-        self, name: str, plan: Callable[[], Plan], report: Callable[[str], None] = lambda _: None
+        self, name: str, plan: Callable[[], Plan], report: ReportProgress = lambda *_: None
     ) -> AsyncIterator[Path]:
         """Protect the environment with this hex digest, built if necessary. Raises RunFailed.
 
@@ -245,9 +247,7 @@ class Environments:
         if not entry.users and not entry.size:
             del self._entries[path]
 
-    async def _await_build(
-        self, path: Path, new_build: _Build, report: Callable[[str], None]
-    ) -> None:
+    async def _await_build(self, path: Path, new_build: _Build, report: ReportProgress) -> None:
         if path not in self._builds:
             try:
                 self._build_sender.send_nowait(path)
@@ -261,21 +261,21 @@ class Environments:
             detail = f"this worker cannot build the environment: {build.failure}"
             raise RunFailed("unreachable", detail)
 
-    async def _follow(self, build: _Build, report: Callable[[str], None]) -> None:
+    async def _follow(self, build: _Build, report: ReportProgress) -> None:
         """Wait for the end of a build, and report its progress meanwhile."""
         missing = [name for name in build.plan.parts if not self.locate_part(name).exists()]
         total = f"{len(missing)} {'package' if len(missing) == 1 else 'packages'}"
         if missing:
-            report(f"installing {total}")
+            report(f"installing {total}", False)
         while True:
             with trio.move_on_after(_PROGRESS_SECONDS):
                 await build.ended.wait()
                 return
             done = sum(self.locate_part(name).exists() for name in missing)
             if done < len(missing):
-                report(f"installing {total}: {done} downloaded")
+                report(f"installing {total}: {done} downloaded", True)
             else:
-                report("it puts the environment together")
+                report("it puts the environment together", True)
 
     async def _run_builder(self) -> None:
         while True:

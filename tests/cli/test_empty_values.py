@@ -13,7 +13,7 @@ from node.api.server import describe_api
 from node.commands.empty import may_be_empty
 
 CONTENT = {
-    *("exec command", "exec entrypoint", "job shell command"),
+    *("exec command", "exec entry_point", "job shell command"),
     *("actor call words", "actor send words", "ask text"),
     *("auction deliver note", "auction open text", "cell set value"),
     *("data set value", "doc add value", "doc delete key"),

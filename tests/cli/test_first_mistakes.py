@@ -2,7 +2,7 @@
 
 import pytest
 
-from econode.exec.place.candidates import explain_no_seller
+from econode.exec.place.refusals import explain_lack, explain_no_seller
 from econode.problem import Problem
 from node.commands.copying import complete_commands
 from node.features.pooling.exec.commands.connection import perform
@@ -44,10 +44,10 @@ def test_only_a_known_program_is_offered_from_conda(
     for name in ("python3", "make", "gmake"):
         (tmp_path / name).touch(0o700)
     monkeypatch.setenv("PATH", str(tmp_path))
-    lacking = f"no program; --with {program} brings it, if conda-forge has that package"
+    lacking = explain_lack(program, program)
     problem = explain_no_seller([Problem("no-seller", lacking)], program)
     assert ("did you mean python3?" in problem.remedy) == is_typo
-    assert (f"--with {program}" in problem.detail) == is_known
+    assert ("--with" in problem.detail) == is_known
 
 
 def test_only_the_manuals_pages_get_its_location(capfd):
@@ -61,7 +61,7 @@ def test_only_the_manuals_pages_get_its_location(capfd):
 def test_a_file_of_the_project_is_not_offered_from_conda(tmp_path, monkeypatch, name, typed):
     monkeypatch.chdir(tmp_path)
     (tmp_path / name).touch()
-    lacking = f"no program; --with {name} brings it, if conda-forge has that package"
+    lacking = explain_lack(name, name)
     problem = explain_no_seller([Problem("no-seller", lacking)], name)
     assert problem.remedy.endswith(typed)
     assert "--with" not in problem.detail

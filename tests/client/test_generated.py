@@ -72,7 +72,9 @@ def run(*arguments, folder=ROOT):
     return subprocess.run([sys.executable, *arguments], cwd=folder, capture_output=True, text=True)
 
 
-@pytest.mark.parametrize("generator", ["generate_blocking.py", "generate_responses.py"])
+@pytest.mark.parametrize(
+    "generator", ["generate_blocking.py", "generate_responses.py", "generate_options.py"]
+)
 def test_the_generated_file_is_current(generator):
     done = run(f"tools/{generator}", "--check")
     assert (done.returncode, done.stderr) == (0, "")

@@ -11,8 +11,9 @@ import pytest
 
 from econode.environments.description import decode_description
 from econode.errors import Error
-from econode.exec.pack.environment import EnvironmentPacker
-from econode.exec.place.candidates import SellerChecker
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
+from econode.exec.place.placer import Placer
 from econode.folders.consent import Consent
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
@@ -137,15 +138,12 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     buyer.install_editable("outer", tmp_path / "library")
     (buyer.folder / "econode.toml").write_text('include = ["../library"]')
     consent = Consent(bytes(buyer.folder))
-    options = SimpleNamespace(argv=["python"], variables=buyer.variables, tools=(), image="")
-    packer = EnvironmentPacker(options, SimpleNamespace(print_status_once=print))
-    checker = SimpleNamespace(
-        _consent=consent, _environment_packer=packer, targets={"bob": Target()}
-    )
-    bid = SimpleNamespace(peer="bob", machine=MACHINE)
-    assert b"outer.pth" not in SellerChecker.capture_widest(checker, bid).description
+    options = Options(argv=["python"], variables=buyer.variables)
+    placer = Placer(SimpleNamespace(options=options, consent=consent, display=Display(print)))
+    bob = SimpleNamespace(peer="bob", target=Target())
+    assert b"outer.pth" not in placer.capture_widest(bob).description
     consent.record(["bob"], consent.proposed, is_agreed=True)
-    assert b"outer.pth" in SellerChecker.capture_widest(checker, bid).description
+    assert b"outer.pth" in placer.capture_widest(bob).description
 
 
 def test_a_plain_script_takes_none_of_the_systems_packages(buyer, tmp_path):

@@ -46,7 +46,7 @@ async def test_wheels_are_chosen_for_the_sellers_glibc(buyer):
         assert await seller.run(buyer.capture(target=target), "python -m fast") == ["31"]
         assert await seller.run(buyer.capture(), "python -m fast") == ["28"]
         too_new = buyer.capture(target=Target(stated_glibc=(2, 999)))
-        assert "glibc" in await seller.builder.find_obstacle(too_new, "")
+        assert "glibc" in await seller.builder.find_obstacle(too_new)
 
 
 def test_a_compiled_copy_goes_only_where_it_loads(buyer):

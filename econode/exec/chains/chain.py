@@ -7,7 +7,7 @@ resumed.
 
 import shlex
 from collections.abc import Collection
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import msgspec
 
@@ -30,6 +30,7 @@ from econode.problem import Problem
 from econode.project.policy import Hold
 from econode.schemas.jobs import JobShown
 from econode.schemas.starts import ChainPlan, StartPlan
+from econode.text.wording import flag
 
 
 class Chain:
@@ -37,8 +38,6 @@ class Chain:
 
     It has no `predecessors` if all their files are at home already.
     """
-
-    _plan: ChainPlan
 
     def __init__(self, link: Link, project: Project, last: JobShown) -> None:
         self._link = link
@@ -55,7 +54,9 @@ class Chain:
         self._absorbed = [*(earlier.absorbed if earlier else ()), *absorbed]
         if len(self.predecessors) > PREDECESSORS_MAX:
             detail = f"expected at most {PREDECESSORS_MAX:,} unfetched jobs in a chain"
-            raise Problem("invalid-request", detail, where="--after", remedy="fetch the first ones")
+            raise Problem(
+                "invalid-request", detail, where=flag("--after"), remedy="fetch the first ones"
+            )
         for each in self.predecessors:
             _check_followable(link.call(routes.SHOW, prefix=each))
 
@@ -70,20 +71,34 @@ class Chain:
         sellers = {peer for job in self.predecessors for peer in _list_sellers(self._link, job)}
         return sellers.pop() if len(sellers) == 1 else ""
 
-    def prepare(self, shipment: Shipment) -> None:
+    def plan(self, shipment: Shipment) -> "PlannedChain":
         """Record the chain, and make its plan. Call this before the job is bought."""
         if shipment.project.folder != self._project.folder:
             detail = f"that job has the root {self._project.folder}, and this one another"
-            raise Problem("invalid-request", detail, where="--after", remedy="give it by --root")
+            raise Problem(
+                "invalid-request",
+                detail,
+                where=flag("--after"),
+                remedy="give it by " + flag("--root"),
+            )
         notes = ChainNotes(shipment.scope, self.predecessors, self._absorbed)
         notes.save(self._project.history, shorten(self._link.job))
-        self._plan = _make_plan(self._link, shipment, notes)
+        return PlannedChain(
+            self._link, self.predecessors[-1], _make_plan(self._link, shipment, notes)
+        )
+
+
+@dataclass(frozen=True)
+class PlannedChain:
+    link: Link
+    last_predecessor: str
+    plan: ChainPlan
 
     def announce(self) -> bool:
         """Give the node the plan of the bought job. Returns whether this machine may be off."""
-        link = self._link
-        needs_node = link.call(routes.PLAN_START, StartPlan(self._plan), prefix=link.job).needs_node
-        line = f"it starts when job {self.predecessors[-1]} has succeeded, from the files it leaves"
+        link = self.link
+        needs_node = link.call(routes.PLAN_START, StartPlan(self.plan), prefix=link.job).needs_node
+        line = f"it starts when job {self.last_predecessor} has succeeded, from the files it leaves"
         if needs_node:
             line += "; they go from one partner to another, which needs your node to be on then"
         link.display.print_status(line)
@@ -96,10 +111,10 @@ def _check_followable(job: JobShown) -> None:
     short_id = shorten(job.id)
     if not job.detached:
         detail = f"job {short_id} is not detached, and has not succeeded"
-        raise Problem("invalid-request", detail, where="--after", remedy="wait for its end")
+        raise Problem("invalid-request", detail, where=flag("--after"), remedy="wait for its end")
     if job.command and job.state in ("failed", "cancelled"):
         detail = f"job {short_id} has not succeeded: {job.reason or 'it was cancelled'}"
-        raise Problem("invalid-request", detail, where="--after", remedy="run it again first")
+        raise Problem("invalid-request", detail, where=flag("--after"), remedy="run it again first")
 
 
 def _is_absorbable(link: Link, project: Project, job: str) -> bool:
@@ -123,7 +138,7 @@ def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
             f"{len(edited):,} paths have changed here since job {notes.predecessors[0]} was sent"
         )
         remedy = f"at most {EDITED_MAX:,} may; wait for that job, and fetch it first"
-        raise Problem("invalid-request", detail, where="--after", remedy=remedy)
+        raise Problem("invalid-request", detail, where=flag("--after"), remedy=remedy)
     return ChainPlan(
         tuple(link.call(routes.SHOW, prefix=job).id for job in notes.predecessors),
         tuple(edited.items()),
@@ -196,22 +211,18 @@ def pass_followers(link: Link, project: Project, job: str, successor: str) -> No
     inheriting.note_resumed(project.history, job, successor)
     for follower, notes in _list_unbegun(link, project, job):
         if job in notes.predecessors:
-            notes.predecessors[notes.predecessors.index(job)] = successor
-            notes.absorbed.append(job)
-            _restart(link, project, follower, notes)
+            awaited = [successor if each == job else each for each in notes.predecessors]
+            _restart(
+                link, project, follower, ChainNotes(notes.scope, awaited, [*notes.absorbed, job])
+            )
 
 
 def _list_unbegun(link: Link, project: Project, job: str) -> list[tuple[JobShown, ChainNotes]]:
     """The followers that still wait, the last first, so that none begins before its restart."""
     followers = []
     for short_id in inheriting.list_followers(project.history, job):
-        try:
-            follower = link.call(routes.SHOW, prefix=short_id)
-        except Problem as problem:
-            if problem.type == "not-found":
-                continue
-            raise
-        if follower.chain and (notes := load_chain(project.history, short_id)):
+        follower = link.find_job(short_id)
+        if follower and follower.chain and (notes := load_chain(project.history, short_id)):
             followers.append((follower, notes))
     return sorted(followers, key=lambda pair: -len(pair[1].predecessors))
 
@@ -220,8 +231,8 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     history = project.history
     short_id = shorten(follower.id)
     absorbed = [job for job in notes.predecessors if _is_absorbable(link, project, job)]
-    notes.predecessors = [job for job in notes.predecessors if job not in absorbed]
-    notes.absorbed += absorbed
+    awaited = [job for job in notes.predecessors if job not in absorbed]
+    notes = ChainNotes(notes.scope, awaited, notes.absorbed + absorbed)
     sellers = _list_sellers(link, short_id)
     only_seller = sellers[0] if len(sellers) == 1 else None
     terms = load_terms(history, short_id)
@@ -254,7 +265,9 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     left = (path for job in absorbed for path in inheriting.read_left(history, job))
     if path := next(filter(baseline.terms.is_withheld, left), None):
         name = path.decode(errors="replace")
-        link.display.print_status(f"job {short_id} lacks {name}, which stays here; see --dry-run")
+        link.display.print_status(
+            f"job {short_id} lacks {name}, which stays here; see " + flag("--dry-run")
+        )
     then = f"follows job {notes.predecessors[-1]}" if notes.predecessors else "goes on"
     link.display.print_status(f"job {short_id} {then}, with the project as it is now")
 

@@ -5,64 +5,64 @@ from contextlib import suppress
 
 from econode.exec import routes
 from econode.exec.chains.chain import Chain
-from econode.exec.deliver import earlier_job
+from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
+from econode.exec.deliver.retrieval import fetch
 from econode.exec.display import shorten
-from econode.exec.launch import Launch
+from econode.exec.job import OpenJob
+from econode.exec.link import Link
 from econode.folders.accepting import Acceptance
 from econode.problem import Problem
+from econode.text.wording import flag
 
 _REPORT_SECONDS = 20.0
 
 
-def resolve_after(launch: Launch) -> None:
-    """Set the launch's `chain`, if a detached job must wait. Raises Problem or OSError.
+def resolve_after(job: OpenJob) -> Chain | None:
+    """The chain for which a detached job must wait. Raises Problem or OSError.
 
     A command in the foreground waits here instead, and fetches the job that it follows.
     """
-    link = launch.link
-    job = link.call(routes.SHOW, prefix=launch.options.after)
-    if job.kind != "exec" or job.foreign or job.id == link.job:
-        detail = f"expected an `exec` that you have begun, got job {shorten(job.id)}"
-        raise Problem("not-own-work", detail, where="--after", remedy="see `econode job list`")
-    project = launch.open_project(os.fsencode(earlier_job.find_root(link, job.id)))
-    if launch.options.is_detached:
-        chain = Chain(link, project, job)
-        if chain.predecessors:
-            launch.chain = chain
-            launch.auction.predecessors_seller = chain.find_seller()
-            launch.packer.chained_jobs = chain.predecessors
-        return
-    waits = f"it waits for job {shorten(job.id)}"
-    while job.state == "running":
-        link.display.print_status_once(f"{waits}: {job.name}")
+    if job.options.after is None:
+        return None
+    link = job.link
+    where = flag("--after")
+    earlier = link.call(routes.SHOW, prefix=job.options.after)
+    short_id = shorten(earlier.id)
+    if earlier.kind != "exec" or earlier.foreign or earlier.id == link.job:
+        detail = f"expected an `exec` that you have begun, got job {short_id}"
+        raise Problem("not-own-work", detail, where=where, remedy="see `econode job list`")
+    project = job.open_project(os.fsencode(find_root(link, earlier.id)))
+    if job.options.is_detached:
+        chain = Chain(link, project, earlier)
+        return chain if chain.predecessors else None
+    waits = f"it waits for job {short_id}"
+    while earlier.state == "running":
+        job.display.print_status_once(f"{waits}: {earlier.name}")
         with suppress(Problem):  # the node restarts; a job that is silent would count as stopped
-            launch.report(waits=waits)
-        job = await_end(link, job, timeout_s=_REPORT_SECONDS)
-    if job.state != "done":
-        detail = f"job {shorten(job.id)} has not succeeded: {job.reason or job.state}"
-        raise Problem("invalid-request", detail, where="--after", remedy="run it again first")
-    if job.detached:
-        fetch_earlier(launch, job.id)
-    if Acceptance(project, shorten(job.id)).list_held() and launch.options.each is not None:
-        detail = f"job {shorten(job.id)} has held files, which the inputs would lack"
-        remedy = f"econode job fetch {shorten(job.id)} --accept"
-        raise Problem("invalid-request", detail, where="--after", remedy=remedy)
+            job.report(waits=waits)
+        earlier = await_end(link, earlier, timeout_s=_REPORT_SECONDS)
+    if earlier.state != "done":
+        detail = f"job {short_id} has not succeeded: {earlier.reason or earlier.state}"
+        raise Problem("invalid-request", detail, where=where, remedy="run it again first")
+    if earlier.detached:
+        fetch_earlier(link, earlier.id)
+    if Acceptance(project, short_id).list_held() and job.options.each is not None:
+        detail = f"job {short_id} has held files, which the inputs would lack"
+        remedy = f"econode job fetch {short_id} --accept"
+        raise Problem("invalid-request", detail, where=where, remedy=remedy)
+    return None
 
 
-def fetch_earlier(launch: Launch, job: str) -> None:
-    """Fetch another job before this one is packed. Raises Problem or OSError."""
-    link = launch.link
+def fetch_earlier(link: Link, job: str) -> None:
+    """Fetch another job before the link's own is packed. Raises Problem or OSError."""
     own = link.job
     link.turn_to(job)
     try:
-        has_failed = earlier_job.fetch(link, job, accepts=False, paths=())
+        has_failed = fetch(link, job, accepts=False, paths=())
     finally:
         link.turn_to(own)
-    summary = link.display.summary  # it describes the new job
-    summary.exit_code = None
-    summary.failed_inputs.clear()
+    link.display.note_other_job()
     if has_failed:
         detail = f"the results of job {shorten(job)} are not all here"
         raise Problem("undelivered", detail, remedy=f"econode job fetch {shorten(job)}")
-    launch.packer.inform_auction()

@@ -117,7 +117,7 @@ def _compare_spans(first: Path, second: Path, spans: Sequence[_Span]) -> Compari
         for index, span in enumerate(spans):
             examples = dict(_compare_columns(ours, theirs, span))
             weight = span.size // int(span.dtype[2:]) // span.width
-            found.equal_weight += weight * (span.width - len(examples)) * (span.dtype != _BYTES)
+            found.count_equal(weight * (span.width - len(examples)) * (span.dtype != _BYTES))
             for column, example in sorted(examples.items()):
                 name = f"column {column + 1} of {span.name}" if span.width > 1 else span.name
                 found.parts[index, column] = Part(name, example, max(1, weight))
@@ -179,7 +179,7 @@ def _compare_pickles(name: str, first: Path, second: Path) -> Comparison | None:
         if isinstance(value, float) and isinstance(other, float) and code == other_code:
             example = compare_numbers((value,), (other,), TOLERANCE) or ""
         if not example:
-            found.equal_weight += weight * (code in _NUMBERS or isinstance(value, bytes))
+            found.count_equal(weight * (code in _NUMBERS or isinstance(value, bytes)))
             continue
         are_numbers = code in _NUMBERS and other_code in _NUMBERS
         if not (are_numbers or code == other_code):  # other instructions are no data

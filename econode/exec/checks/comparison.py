@@ -83,8 +83,8 @@ class Comparer:
         if output is None:
             self._add_files(found, _STANDARD_OUTPUT, "standard output", *outputs)
         else:  # also if they are equal, since labels are no data
-            found.parts |= {(*_STANDARD_OUTPUT, *x): part for x, part in output.parts.items()}
-            found.equal_weight += output.equal_weight
+            parts = {(*_STANDARD_OUTPUT, *x): part for x, part in output.parts.items()}
+            found.add(parts, output.equal_weight)
         ours, theirs = self._index(first), self._index(second)
         for address in sorted(ours.keys() | theirs.keys()):
             either = ours.get(address) or theirs[address]
@@ -100,7 +100,7 @@ class Comparer:
                 found.parts[*address, "mode"] = Part(f"the mode of {name}")
             weight = weigh_bytes(count_bytes(either.recipe))
             if (our.kind, our.content) == (their.kind, their.content):
-                found.equal_weight += weight if our.recipe else 0
+                found.count_equal(weight if our.recipe else 0)
             elif our.kind is their.kind is Kind.FILE:
                 paths = self._save(first, our), self._save(second, their)
                 self._add_files(found, (*address, "content"), name, *paths)
@@ -112,8 +112,7 @@ class Comparer:
         self, found: Comparison, address: Address, name: str, first: Path, second: Path
     ) -> None:
         differ = FileDiffer(name)
-        found.parts |= differ.compare(address, first, second)
-        found.equal_weight += differ.equal_weight
+        found.add(differ.compare(address, first, second), differ.equal_weight)
 
     def _index(self, result: Result) -> dict[tuple[bytes, int], Entry]:
         """A run's changes by address. New paths correspond in their order, whatever their numbers

@@ -16,7 +16,8 @@ from econode.exec.checks.part import Part
 from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Variation, Verdict, Vote, Witness
 from econode.exec.checks.witnesses import Runner, Task
-from econode.exec.launch import Launch
+from econode.exec.describe.option import Interface
+from econode.exec.job import OpenJob
 from econode.exec.path_names import PathNames
 from econode.folders.delivery import Delivery
 from econode.folders.held import HeldResults
@@ -28,6 +29,7 @@ from econode.pool.scheduling.records import compute_check_weight
 from econode.project.filtering import RESULTS_FOLDER
 from econode.schemas.commands import CheckReport
 from econode.text.json_text import make_printable
+from econode.text.wording import Message
 
 OUTPUT_NAME = b"standard-output.txt"
 _NAMED_PARTS_MAX = 3
@@ -53,8 +55,8 @@ def open_scratch() -> Iterator[Path]:
 class Checks:
     """The checks of one job. Thread-safe; methods raise Problem or OSError."""
 
-    def __init__(self, launch: Launch, recruiter: Recruiter) -> None:
-        self._launch = launch
+    def __init__(self, job: OpenJob, recruiter: Recruiter) -> None:
+        self._job = job
         self._recruiter = recruiter
         self._variation: Variation = defaultdict(set)
         self._lock = threading.Lock()
@@ -70,7 +72,7 @@ class Checks:
 
         def run_more(witnesses: Sequence[Witness]) -> list[Result | str]:
             if task.own is None and with_result.issuperset(witnesses):
-                self._launch.display.print_status_once("they differ, so it runs again at each")
+                self._job.display.print_status_once("they differ, so it runs again at each")
             found = runner.run_all(witnesses)
             for witness, result in zip(witnesses, found, strict=True):
                 if isinstance(result, Result):
@@ -80,14 +82,16 @@ class Checks:
 
         def recruit(voting: Sequence[Witness], failed: Sequence[Witness]) -> Witness | str:
             found = self._recruiter.recruit(task, voting, failed)
-            if task.own is None and not isinstance(found, str):
-                self._launch.display.print_status(f"it also runs at {found.name}")
+            if isinstance(found, Message):
+                return self._job.display.word(found)
+            if task.own is None:
+                self._job.display.print_status(f"it also runs at {found.name}")
             return found
 
         compare = Comparer(task.baseline, task.folder).compare
         try:
             verdict = Vote(compare, run_more, recruit, self._variation).decide(results)
-            self._recruiter.report(_make_report(verdict))
+            self._recruiter.report(self._limit(_make_report(verdict)))
             self._summarize(verdict)
             yield verdict
         finally:
@@ -99,39 +103,41 @@ class Checks:
         if verdict.winner is not None:
             return self._fetch(task, verdict, verdict.winner, part)
         report = Report()
-        project = self._launch.packer.shipment.project
+        project = task.cargo.shipment.project
         versions = list(verdict.results)[: 1 if verdict.finding is Finding.UNCHECKED else None]
         for witness in versions:
             folder = "-".join(filter(None, (part, _name_folder(verdict, witness))))
             report.add(self._fetch(task, verdict, witness, folder))
-            run = f"{self._launch.job}/{folder}"
+            run = f"{self._job.short_id}/{folder}"
             output = bytes(verdict.results[witness].output[STDOUT])
             with project.history.lock_folder():
                 HeldResults(project).put_file(run, OUTPUT_NAME, output, is_inert=False)
             with self._lock:
-                assert self._launch.display.summary.check is not None
-                self._launch.display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
+                assert self._job.display.summary.check is not None
+                self._job.display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
         return report
 
     def _fetch(self, task: Task, verdict: Verdict, witness: Witness, part: str) -> Report:
-        launch = self._launch
-        is_trusted = not witness.peer or launch.link.make_seller(witness.peer).is_trusted()
-        run = Run(launch.job, witness.peer, is_trusted, task.baseline, part, verdict.winner is None)
-        return verdict.results[witness].fetch(Delivery(launch.packer.shipment.project, run))
+        job = self._job
+        is_trusted = not witness.peer or job.link.make_seller(witness.peer).is_trusted()
+        run = Run(
+            job.short_id, witness.peer, is_trusted, task.baseline, part, verdict.winner is None
+        )
+        return verdict.results[witness].fetch(Delivery(task.cargo.shipment.project, run))
 
-    def name_versions(self) -> str:
+    def name_versions(self, task: Task) -> str:
         """Where the unconfirmed versions are, for a message."""
-        shipment = self._launch.packer.shipment
+        shipment = task.cargo.shipment
         names = PathNames(shipment.scope.root, shipment.scope.working_folder)
-        check = self._launch.display.summary.check or {}
+        check = self._job.display.summary.check or {}
         return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))
 
     def _summarize(self, verdict: Verdict) -> None:
         """The job's summary has its worst verdict, and the varying parts and losers of all."""
         with self._lock:
             self.counts[verdict.finding] += 1
-            summary = self._launch.display.summary
-            check = summary.check = summary.check or make_summary(verdict.finding, "")
+            check = self._job.display.summary.check or make_summary(verdict.finding, "")
+            self._job.display.note_check(check)
             if verdict.finding is max(self.counts, key=list(Finding).index):
                 check["verdict"] = verdict.finding.value
                 check["detail"] = make_printable(describe(verdict))
@@ -143,7 +149,17 @@ class Checks:
                     check[key] = sorted({*check[key], verdict.loser.peer})
 
     def blames(self, verdict: Verdict) -> bool:
-        return not (verdict.excuse or self._launch.consent.token)
+        return not (verdict.excuse or self._job.consent.token or self._is_for_agent())
+
+    def _is_for_agent(self) -> bool:
+        return self._job.options.interface is Interface.MCP
+
+    def _limit(self, report: CheckReport) -> CheckReport:
+        """An agent can write a command that tells machines apart. So, like a token, it can only
+        have a seller checked more."""
+        if not self._is_for_agent():
+            return report
+        return CheckReport(0, doubted=tuple(dict.fromkeys((*report.doubted, *report.blamed))))
 
 
 def make_summary(finding: Finding, detail: str) -> dict[str, Any]:

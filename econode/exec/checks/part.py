@@ -1,6 +1,6 @@
 """The unit in which two results of a command are compared."""
 
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -34,6 +34,13 @@ class Comparison:
 
     parts: dict[Address, Part] = field(default_factory=dict)
     equal_weight: int = 0
+
+    def add(self, parts: Mapping[Address, Part], equal_weight: int) -> None:
+        self.parts.update(parts)
+        self.count_equal(equal_weight)
+
+    def count_equal(self, weight: int) -> None:
+        self.equal_weight += weight
 
 
 def is_covered(address: Address, others: Collection[Address]) -> bool:

@@ -2,21 +2,32 @@
 
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
+from typing import TYPE_CHECKING
 
 from econode.exec import routes
 from econode.exec.checks.vote import Witness
 from econode.exec.checks.witnesses import SellerWitness, Task
+from econode.exec.describe.option import Interface
 from econode.exec.display import YES
-from econode.exec.launch import Launch
-from econode.exec.place.auction import Auction
+from econode.exec.job import OpenJob
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.place.auction import Auction, Ties
+from econode.exec.place.candidates import Candidate
+from econode.exec.place.placer import Placer
+from econode.exec.place.vetting import Need
+from econode.folders.history import History
 from econode.problem import Problem
 from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
+from econode.text.peer_names import format_peer_name
+from econode.text.wording import Message, Text, flag, join
 
-MakeOwnWitness = Callable[[Launch, Task], Witness]
-"""Gives the user's own machine as a witness. Raises Problem if it cannot be one."""
+if TYPE_CHECKING:
+    from econode.exec.own_machine import OwnMachine
+
 _OWN_TOPIC = "checks here"
 _BIDS_SECONDS = 2.0
 _NO_THIRD = "no third owner's machine can run it"
@@ -25,21 +36,27 @@ _NO_THIRD = "no third owner's machine can run it"
 class Recruiter:
     """The witnesses of one job. Thread-safe; methods raise Problem or OSError.
 
-    A list of sellers in `--on` bounds the witnesses. A single name only chooses the first.
+    A list of sellers in `--on` bounds the witnesses. A single name only chooses the first, unless
+    the owner has given it to MCP: there it is the owner's consent.
     """
 
-    def __init__(self, launch: Launch, program: str, make_own: MakeOwnWitness | None) -> None:
-        self._launch = launch
+    def __init__(
+        self, job: OpenJob, placer: Placer, packer: Packer, program: str, own: "OwnMachine | None"
+    ) -> None:
+        self._job = job
+        self._placer = placer
+        self._packer = packer
         self._program = program
-        self._make_own = make_own
-        options = launch.options
-        if "," not in (options.on or ""):
+        self._own = own
+        options = job.options
+        if "," not in (options.on or "") and options.interface is not Interface.MCP:
             options = replace(options, on=None)
-        self._auction = Auction(options, launch.link, program, launch.auction.known_sellers)
-        self._bids = self._auction.list_bids()
+        self._auction = Auction(options, job.link, program)
+        self._ties = Ties(job.consent.list_sellers())
+        self._bids = self._auction.rank(self._ties).bids
         self._asked_s = time.monotonic()
         self.standings: dict[str, SellerStanding] = {}
-        self._refusals: dict[str, str] = {}
+        self._refusals: dict[str, Text] = {}
         """By PeerId: the reason why a seller cannot run the check."""
         self._may_run_here: bool | None = None
         self._lock = threading.RLock()
@@ -60,17 +77,20 @@ class Recruiter:
         with self._lock:
             self._reports += 1
             numbered = CheckReport(self._reports, report.passed, report.doubted, report.blamed)
-        link = self._launch.link
+        link = self._job.link
         response = link.call_patiently(routes.CHECKS, numbered, prefix=link.job)
         self.standings |= {seller.peer: seller for seller in response.sellers}
 
     def get_owner(self, peer: str) -> str:
         return self.standings[peer].owner if peer in self.standings else peer
 
-    def make_witness(self, task: Task, bid: CommandBid) -> SellerWitness:
-        return SellerWitness(self._launch, task, bid, self.get_owner(bid.peer))
+    def make_witness(self, task: Task, parcel: Parcel, shows_errors: bool = False) -> SellerWitness:
+        owner = self.get_owner(parcel.candidate.peer)
+        return SellerWitness(self._job, self._packer, task, parcel, owner, shows_errors)
 
-    def choose_bid(self, voting: Sequence[str], failed: Sequence[str] = ()) -> CommandBid | None:
+    def choose(
+        self, voting: Sequence[str], failed: Sequence[str] = (), needs: Sequence[Need] = ()
+    ) -> Candidate | None:
         """The best further seller that can run the command. A second one needs another owner, and
         a third has one if possible."""
         owners = set(map(self.get_owner, voting))
@@ -80,82 +100,82 @@ class Recruiter:
                     continue
                 if len(voting) < 2 and self.get_owner(bid.peer) in owners:
                     break
+                if parcel := self._packer.parcels.get(bid.peer):
+                    return parcel.candidate
                 try:
-                    if bid.peer not in self._launch.packer.environments:
-                        self._launch.checker.check(bid, self._program)
-                    return bid
+                    return self._placer.check(bid, self._program, needs)
                 except Problem as problem:
-                    self._refusals[bid.peer] = problem.detail
+                    self._refusals[bid.peer] = problem.texts.detail
         return None
 
     def _list_bids(self) -> list[CommandBid]:
         """Recent bids, since a seller may have gone, or the user may have begun to avoid it."""
         if time.monotonic() > self._asked_s + _BIDS_SECONDS:
             with suppress(Problem):  # the own node restarts
-                self._bids = self._auction.list_bids()
+                self._bids = self._auction.rank(self._ties).bids
             self._asked_s = time.monotonic()
         return self._bids
 
     def recruit(
         self, task: Task, voting: Sequence[Witness], failed: Sequence[Witness] = ()
-    ) -> Witness | str:
-        """A further witness, or the reason why there is none. The project must be packed."""
+    ) -> Witness | Message:
+        """A further witness, or the reason why there is none."""
         peers, others = ([witness.peer for witness in each] for each in (voting, failed))
         with self._lock:
-            while bid := self.choose_bid(peers, others):
-                if self._admit(bid):
-                    return self.make_witness(task, bid)
+            while candidate := self.choose(peers, others, task.cargo.needs):
+                if parcel := self._admit(task.cargo, candidate):
+                    return self.make_witness(task, parcel)
             if len(peers) >= 2 or "" in (*peers, *others):
-                return "; ".join([_NO_THIRD, *self._refusals.values()])
+                return join("; ", [_NO_THIRD, *self._refusals.values()])
             try:
                 return self._recruit_own(task)
             except Problem as problem:
-                return f"{self._explain_no_second([*peers, *others])}, and {problem.detail}"
+                no_second = self._explain_no_second([*peers, *others])
+                return join(", and ", (no_second, problem.texts.detail))
 
-    def _admit(self, bid: CommandBid) -> bool:
-        packer = self._launch.packer
-        if bid.peer in packer.environments:
-            return True
-        if not (packer.may_join(bid.peer) or packer.ask_late(bid)):
-            name = self._launch.checker.make_seller(bid).name
-            self._refusals[bid.peer] = f"you have not agreed that {name} gets all these files"
-            return False
-        packer.note_recipients([bid])
-        packer.admit(bid)
-        return True
+    def _admit(self, cargo: Cargo, candidate: Candidate) -> Parcel | None:
+        packer = self._packer
+        if parcel := packer.parcels.get(candidate.peer):
+            return parcel
+        may_join = packer.may_join(cargo, candidate.peer, False, candidate.has_open_question)
+        if (agreed := candidate if may_join else packer.ask_late(cargo, candidate)) is None:
+            reason = f"you have not agreed that {candidate.seller.name} gets all these files"
+            self._refusals[candidate.peer] = reason
+            return None
+        packer.note_recipients(cargo, [agreed])
+        return packer.admit(cargo, agreed)
 
-    def _explain_no_second(self, taken: Sequence[str]) -> str:
+    def _explain_no_second(self, taken: Sequence[str]) -> Text:
         reasons = list(self._refusals.values())
         for bid in self._bids:
             if bid.peer not in (*taken, *self._refusals):
-                name = self._launch.checker.make_seller(bid).name
                 reason = bid.obstacle or "by its invitation, it may have the same owner"
-                reasons.append(f"{name}: {reason}")
-        because = f" ({'; '.join(reasons)})" if reasons else ""
-        return f"no second owner's machine can run it{because}"
+                reasons.append(f"{format_peer_name(bid.peer, bid.name)}: {reason}")
+        because = " (" + join("; ", reasons) + ")" if reasons else ""
+        return "no second owner's machine can run it" + because
 
     def _recruit_own(self, task: Task) -> Witness:
-        launch = self._launch
-        if launch.consent.token:
+        if self._job.consent.token:
             raise _refuse("this machine never checks for a token")
-        if self._make_own is None:
+        if self._own is None:
             raise _refuse("this machine checks only for `econode exec`")
-        witness = self._make_own(launch, task)
+        witness = self._own.make_witness(self._job, task)
         if self._may_run_here is None:
-            self._may_run_here = self._agrees_to_run_here()
+            self._may_run_here = self._agrees_to_run_here(task.cargo.shipment.project.history)
         if not self._may_run_here:
-            raise _refuse("you have not agreed that this machine runs it too; --yes agrees")
+            raise _refuse(
+                "you have not agreed that this machine runs it too; " + flag("--yes") + " agrees"
+            )
         return witness
 
-    def _agrees_to_run_here(self) -> bool:
-        history = self._launch.packer.shipment.project.history
-        if self._launch.options.is_confirmed or history.get(_OWN_TOPIC) is not None:
+    def _agrees_to_run_here(self, history: History) -> bool:
+        if self._job.options.is_confirmed or history.get(_OWN_TOPIC) is not None:
             return True
         line = (
             "no second owner's machine can check this command. This machine can: in a sandbox like"
             " a seller's, with a copy of the project"
         )
-        display = self._launch.display
+        display = self._job.display
         with display.lock:
             if not display.can_ask():
                 return False
@@ -166,5 +186,5 @@ class Recruiter:
         return True
 
 
-def _refuse(detail: str) -> Problem:
+def _refuse(detail: Text) -> Problem:
     return Problem("unchecked", detail)

@@ -3,7 +3,7 @@
 import random
 import shutil
 import threading
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from pathlib import Path
 
 from msgspec.structs import asdict
@@ -14,17 +14,16 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Verdict
 from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.pack.parcel import Parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.attendance import Attendance, Output
+from econode.exec.sweeps.attendance import Attendance, HomePlace, Output
 from econode.exec.sweeps.resume_log import Item
-from econode.exec.sweeps.sweep import Sweep
+from econode.exec.sweeps.sweep import PackedSweep
 from econode.folders.placing import Report
 from econode.formats.commands.messages import Outcome
 from econode.pool.scheduling.records import Records
-from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
-from node.features.pooling.exec.commands.local_runs import LocalRuns
-from node.features.pooling.exec.commands.own_witness import OwnWitness
+from econode.text.wording import Message
 
 _NO_REPORT: dict[str, object] = {"passed": {}, "doubted": [], "outvoted": []}
 
@@ -35,13 +34,15 @@ class Sampler:
     A result is drawn only once its run has ended, so its seller cannot know beforehand.
     """
 
-    def __init__(self, sweep: Sweep, attendance: Attendance, local: LocalRuns) -> None:
-        self._sweep = sweep
-        self._launch = sweep.launch
+    def __init__(
+        self, packed: PackedSweep, attendance: Attendance, home: HomePlace, recruiter: Recruiter
+    ) -> None:
+        self._packed = packed
+        self._job = packed.sweep.job
         self._attendance = attendance
-        self._local = local
-        self._recruiter = Recruiter(sweep.launch, sweep.program, OwnWitness)
-        self._checks = Checks(sweep.launch, self._recruiter)
+        self._home = home
+        self._recruiter = recruiter
+        self._checks = Checks(self._job, recruiter)
         self._records = Records(random.SystemRandom())
         self._lock = threading.Lock()
         self._confirmed: set[str] = set()
@@ -51,16 +52,16 @@ class Sampler:
         self._results = 0
         self._records.update(_NO_REPORT, map(asdict, self._recruiter.standings.values()))
 
-    def prepare(self, bids: Sequence[CommandBid]) -> None:
+    def require_checkers(self) -> None:
         """Raise Problem unless each seller has a checker. Any question comes before the work."""
-        refuse_held_results(self._launch, counts_missing=False)
+        refuse_held_results(self._packed.cargo.shipment, counts_missing=False)
         with open_scratch() as folder:
-            task = self._make_task(self._sweep.items[0], (), folder)
-            for bid in bids:
-                first = self._recruiter.make_witness(task, bid)
+            task = self._make_task(self._packed.sweep.items[0], (), folder)
+            for parcel in self._packed.cargo.parcels:
+                first = self._recruiter.make_witness(task, parcel)
                 second = self._recruiter.recruit(task, [first])
-                if isinstance(second, str):
-                    raise refuse_unchecked(self._launch, second)
+                if isinstance(second, Message):
+                    raise refuse_unchecked(self._job.display, second)
 
     def draws(self, peer: str) -> bool:
         with self._lock:
@@ -69,24 +70,25 @@ class Sampler:
             return is_unproven or bool(self._records.draw_sample(peer, [None], 0, 1))
 
     def _make_task(self, item: Item, unsent: Collection[bytes], folder: Path) -> Task:
-        sweep = self._sweep
-        argv, variables = sweep.fill_command(item)
-        common = sweep.division.common
+        packed = self._packed
+        argv, variables = packed.sweep.fill_command(item)
+        common = packed.division.common
         return Task(
+            packed.cargo,
             argv,
             variables,
             {path: common[path] for path in common.keys() - unsent} if unsent else common,
-            sweep.division.get_own(item.path),
-            self._local.open_chunks,
-            sweep.make_baseline(item, unsent),
-            sweep.cores,
+            packed.get_own(item),
+            self._home.open_chunks,
+            packed.make_baseline(item, unsent),
+            packed.sweep.cores,
             folder,
         )
 
     def check(
         self,
         item: Item,
-        bid: CommandBid,
+        parcel: Parcel,
         unsent: Collection[bytes],
         command: RemoteCommand,
         outcome: Outcome,
@@ -95,7 +97,7 @@ class Sampler:
         """Check a run, and deliver the confirmed result. Its output replaces that in `output`."""
         with open_scratch() as folder:
             task = self._make_task(item, unsent, folder)
-            first = self._recruiter.make_witness(task, bid)
+            first = self._recruiter.make_witness(task, parcel)
             saved = make_output(folder)
             for stream, file in output.items():
                 file.seek(0)
@@ -104,11 +106,11 @@ class Sampler:
                 file.seek(0)
                 file.truncate()
             result = collect_result(command, outcome, saved)
-            runner = Runner(self._launch.link, outcome.run_ms / 1_000)
+            runner = Runner(self._job.link, outcome.run_ms / 1_000)
             with self._checks.decide(task, runner, {first: result}) as verdict:
-                self._note(verdict, bid.peer)
+                self._note(verdict, parcel.candidate.peer)
                 if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
-                    self._launch.display.print_status(f"{item.text}: {describe(verdict)}")
+                    self._job.display.print_status(f"{item.text}: {describe(verdict)}")
                 with self._attendance.stop_if_undelivered(item):
                     report = self._checks.deliver(task, verdict, str(item.number))
                 if verdict.winner is None:
@@ -129,7 +131,7 @@ class Sampler:
                 self._records.note_passed(peer, shortest_ms / 1_000)
 
     def print_summary(self) -> None:
-        display = self._launch.display
+        display = self._job.display
         if display.summary.check is None:
             display.print_status("nothing was checked, since no partner has delivered a result")
             return
@@ -144,4 +146,4 @@ class Sampler:
         if self._disputed and check["checks"] < self._results:
             line += "; the unchecked results of a partner that has differed may be wrong, too"
         display.print_status(line)
-        self._launch.add_note(line)
+        self._job.add_note(line)

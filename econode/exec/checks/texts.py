@@ -47,7 +47,7 @@ def compare(name: str, first: Path, second: Path) -> Comparison | None:
         if ours is not None and number == 1:
             header = _split(ours)
         if ours == theirs:
-            found.equal_weight += len(_NUMBER.findall(ours))
+            found.count_equal(len(_NUMBER.findall(ours)))
             continue
         if ours is None or theirs is None or len(found.parts) > PARTS_MAX:
             example = example or f"in line {number}, {_show(ours or b'', theirs or b'')}"
@@ -96,7 +96,7 @@ def _compare_lines(
     for index, (word, other) in enumerate(zip(words, others, strict=True)):
         gap = 0.0 if word == other else _measure_gap(word, other)
         if not gap:
-            found.equal_weight += _NUMBER.search(word) is not None
+            found.count_equal(_NUMBER.search(word) is not None)
             continue
         is_time = _looks_like_time(words, labels, index) and _looks_like_time(others, labels, index)
         part = Part(name, _show(word, other), is_incidental=is_time, is_slight=gap <= TOLERANCE)

@@ -19,9 +19,12 @@ import msgspec
 from econode.exec import routes, transfer
 from econode.exec.checks.comparison import Result
 from econode.exec.checks.vote import Witness
-from econode.exec.launch import Launch
+from econode.exec.job import OpenJob
 from econode.exec.link import Link
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.place.award import LATE_SECONDS, is_late
+from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
 from econode.folders.baseline import Baseline
 from econode.formats.commands.manifest import Entry
@@ -36,7 +39,6 @@ from econode.formats.commands.messages import (
 )
 from econode.pool.termination import start_thread
 from econode.problem import Problem
-from econode.schemas.commands import CommandBid
 
 _LOOK_SECONDS = 30.0
 _FREE_BYTES_MIN = 256 << 20
@@ -97,6 +99,7 @@ class Task:
     A run sees the `common` entries, and in a sweep also its input's `own`.
     """
 
+    cargo: Cargo
     argv: Sequence[str]
     variables: Mapping[str, str]
     common: Mapping[bytes, Entry]
@@ -134,20 +137,29 @@ def collect_result(command: RemoteCommand, outcome: Outcome, output: Mapping[int
 
 
 class SellerWitness:
-    """A checked and admitted seller. If it `shows_errors`, its first run's are passed on live."""
+    """A seller with its parcel. If it `shows_errors`, its first run's are passed on live."""
 
-    def __init__(self, launch: Launch, task: Task, bid: CommandBid, owner: str) -> None:
-        self._launch = launch
+    def __init__(
+        self,
+        job: OpenJob,
+        packer: Packer,
+        task: Task,
+        parcel: Parcel,
+        owner: str,
+        shows_errors: bool,
+    ) -> None:
+        self._job = job
+        self._packer = packer
         self._task = task
-        self._cores = min(task.cores, bid.cores)
+        self.parcel = parcel
+        self._cores = min(task.cores, parcel.candidate.bid.cores)
         self._order: Order | None = None
-        self.seller = replace(launch.checker.make_seller(bid), on_unreachable=self._give_up)
-        self.peer = bid.peer
+        self.seller = replace(parcel.candidate.seller, on_unreachable=self._give_up)
+        self.peer = self.seller.peer
         self.name = self.seller.name
         self.owner = owner
-        self._is_first_run = True
-        self.shows_errors = False
-        self._lateness = _Lateness(launch.link)
+        self._shows_errors = shows_errors
+        self._lateness = _Lateness(job.link)
         self._command: RemoteCommand | None = None
         self._is_cancelled = False
 
@@ -156,11 +168,12 @@ class SellerWitness:
         if self._order is None:
             task = self._task
             seller = self.seller
-            included = self._launch.packer.upload_surroundings(seller)
+            included = self._packer.upload_surroundings(self.parcel, seller)
             parts = [task.common] if task.own is None else [task.common, task.own]
-            display = self._launch.display
-            self._order = self._launch.orders.make_order(
-                seller,
+            display = self._job.display
+            self._order = order_parcel(
+                self._job,
+                self.parcel,
                 task.argv,
                 task.variables,
                 manifests=tuple(
@@ -184,12 +197,12 @@ class SellerWitness:
 
     def run(self) -> Result:
         order = self.send_files()
-        display = self._launch.display
+        display = self._job.display
         command = self._command = RemoteCommand(self.seller)
         folder = self._task.folder
         output = make_output(folder)
-        shows_errors = self.shows_errors and self._is_first_run
-        self._is_first_run = False
+        shows_errors = self._shows_errors
+        self._shows_errors = False
         with ExitStack() as on_failure, output[STDOUT].open("wb") as out:
             with output[STDERR].open("wb") as errors:
 
@@ -200,7 +213,7 @@ class SellerWitness:
                     if shows_errors and stream == STDERR:
                         display.write(stream, data)
 
-                command.buy(order, self._cores, self._launch.options)
+                command.buy(order, self._cores, self._job.options)
                 on_failure.callback(command.cancel)
                 if self._is_cancelled:  # while its files were under way
                     command.cancel()
@@ -249,7 +262,7 @@ class Runner:
                 self._longest_s = max(self._longest_s or 0, time.monotonic() - began_s)
                 future.set_result(result)
             except Problem as problem:
-                future.set_result(problem.detail)
+                future.set_result(self._link.display.word(problem.texts.detail))
             except BaseException as error:  # the caller raises it
                 future.set_exception(error)
 

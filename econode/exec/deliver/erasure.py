@@ -7,8 +7,9 @@ from contextlib import closing
 
 from econode.client.address import TOKEN_VARIABLE, read_token_variable
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.launch import Launch
+from econode.exec.job import OpenJob
 from econode.exec.link import Seller
+from econode.exec.place.auction import Ties
 from econode.exec.place.probes import PROBES_TOPIC
 from econode.exec.place.system_answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
@@ -18,42 +19,43 @@ from econode.folders.history import History
 from econode.formats.commands.messages import Done, Forget, Probe
 from econode.formats.commands.revisions import SellerAbilities
 from econode.problem import Problem
+from econode.text.wording import flag
 
 _TIMEOUT_SECONDS = 15.0
 _RETRY_SECONDS = 1.0
 
 
-def forget_project(launch: Launch) -> int:
+def forget_project(job: OpenJob) -> int:
     """Returns the exit code. Raises Problem."""
     if read_token_variable():  # the node would refuse, but only once the answers are gone
         raise Problem(
             "not-own-work", "only the node's owner can forget a project", where=TOKEN_VARIABLE
         )
-    roots = launch.consent.list_roots()
+    roots = job.consent.list_roots()
     peers = _list_all_sellers(roots)
-    if launch.options.on is not None:
-        peers = {bid.peer for bid in launch.auction.list_bids()}
-    if not launch.options.is_confirmed:
+    if job.options.on is not None:
+        peers = {bid.peer for bid in job.auction.rank(Ties()).bids}
+    if not job.options.is_confirmed:
         _check_all_fetched(roots)
     if not peers:
-        launch.display.print_status("no partner has had this project")
+        job.display.print_status("no partner has had this project")
     has_failed = False
     reason = ""
     for peer in sorted(peers):
-        seller = launch.link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
+        seller = job.link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
         _forget_answers(roots, peer)
         try:
             for root in roots:
                 _forget_root(seller, root)
-            launch.display.print_status(f"{seller.name} has deleted its files of this project")
+            job.display.print_status(f"{seller.name} has deleted its files of this project")
         except Problem as problem:
             has_failed = True
             reason = problem.detail
-            launch.display.print_status(f"not deleted at {reason}")
-    if launch.options.on is None and not has_failed:
+            job.display.print_status(f"not deleted at {reason}")
+    if job.options.on is None and not has_failed:
         for history in _open_each(roots):
             history.forget(UNFETCHED_TOPIC)
-    launch.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
+    job.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
     return OWN_FAILURE_EXIT_CODE if has_failed else 0
 
 
@@ -77,7 +79,11 @@ def _check_all_fetched(roots: list[str]) -> None:
         jobs = list_unfetched(history, of_all_tokens=True)
         if jobs:
             detail = f"any results of these jobs would be lost: {', '.join(jobs)}"
-            remedy = f"fetch each, as by `econode job fetch {jobs[0]}`, or add --yes to drop them"
+            remedy = (
+                f"fetch each, as by `econode job fetch {jobs[0]}`, or add "
+                + flag("--yes")
+                + " to drop them"
+            )
             raise Problem("not-confirmed", detail, remedy=remedy)
 
 

@@ -13,6 +13,7 @@ from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.formats.commands.manifest import list_parents
 from econode.machine.cache_folder import find_model_cache
 from econode.project.filtering import Omission, judge_name
+from econode.text.wording import Text, flag
 
 _PATH_WORDS = (
     re.compile(rb"""[^\s'"`=,;:<>|&()\[\]\0]+"""),
@@ -22,10 +23,11 @@ _MISSING_PROGRAM = re.compile(
     rb"(?m): ([\w.+-]+): (?:command )?not found\r?$|^make\S*: ([\w.+-]+): No such file"
 )
 _MISSING_PARTS = {
-    rb"Can't locate \S+\.pm in @INC": ("Perl lacks a module; {} has the core ones", ["perl"]),
+    rb"Can't locate \S+\.pm in @INC": ("Perl lacks a module", ["perl"], "has the core ones"),
     rb"CMAKE_(MAKE_PROGRAM is|C(XX)?_COMPILER) not set": (
-        "the partner has no tools for CMake; {} brings them",
+        "the partner has no tools for CMake",
         ["make", "c-compiler", "cxx-compiler"],
+        "brings them",
     ),
 }
 _NO_REPOSITORY = re.compile(rb"not a git repository|historystayedhome")
@@ -38,7 +40,7 @@ class FailureHints(Notices):
 
     def explain_failure(
         self, output: bytes, has_image: bool = False, installations: Sequence[bytes] = ()
-    ) -> Iterator[str]:
+    ) -> Iterator[Text]:
         """Name the paths in a failed command's output that exist here, but did not go.
 
         The `installations` have gone with the system.
@@ -49,10 +51,10 @@ class FailureHints(Notices):
         causes = {path: cause for path in paths if (cause := self._explain_absence(path))}
         if causes:
             reasons = self._names.summarize_reasons(causes)
-            yield f"the output names what exists here, but did not go: {reasons}"
+            yield "the output names what exists here, but did not go: " + reasons
         if unsent := self._list_unsent_dependencies():
             options = self._names.list_includes(unsent)
-            yield f"your installed packages did not go. To send them: {options}"
+            yield "your installed packages did not go. To send them: " + options
         if _NO_PACKAGE.search(output) and (folders := list_runner_folders(self._scope)):
             yield (
                 f"the partner has got only the packages in {self._names.list_each(folders)};"
@@ -60,38 +62,39 @@ class FailureHints(Notices):
             )
         yield from self._explain_missing_programs(output, has_image)
         if _NO_REPOSITORY.search(output) and list_repositories(self._scope.root, self._scan):
-            yield f"git's history did not go. {SEND_HISTORY}"
+            yield "git's history did not go. " + SEND_HISTORY
         if b"huggingface" in output.lower() and (models := self._find_unsent_models(output)):
             options = self._names.list_includes(models)
-            yield f"your cache of Hugging Face did not go. To send it: {options}"
+            yield "your cache of Hugging Face did not go. To send it: " + options
 
-    def _explain_missing_programs(self, output: bytes, has_image: bool) -> Iterator[str]:
+    def _explain_missing_programs(self, output: bytes, has_image: bool) -> Iterator[Text]:
         root = os.fsdecode(self._consent.widest_root)
         if missing := _MISSING_PROGRAM.search(output):
             program = (missing[1] or missing[2]).decode()
             if program in ("docker", "podman"):
-                yield "a partner runs no container engine; --image runs a command in an image"
+                remedy: Text = flag("--image") + " runs a command in an image"
+                yield "a partner runs no container engine; " + remedy
             elif has_image:
                 yield f"the image has no program {program}"
             elif remedy := suggest_option(program, root):
-                yield f"the partner has no program {program}; {remedy}"
-        for pattern, (remedy, programs) in _MISSING_PARTS.items():
+                yield f"the partner has no program {program}; " + remedy
+        for pattern, (cause, programs, effect) in _MISSING_PARTS.items():
             if not has_image and re.search(pattern, output):
                 options, versions = advise_options(programs, root)
-                yield remedy.format(options) + versions
+                yield f"{cause}; " + options + f" {effect}{versions}"
 
     def _list_unsent_dependencies(self) -> list[bytes]:
         extras = {*self._scan.wanted.values(), *self._consent.proposed} - self._scope.extras
         return sorted(path for kind, path in extras if kind is ExtraKind.DEPENDENCIES)
 
-    def _explain_absence(self, path: bytes) -> str:
+    def _explain_absence(self, path: bytes) -> Text:
         location = os.path.join(self._scope.root, path)
         if path in self._scan.included or not os.path.exists(location):
             return ""
         lineage = (path, *list_parents(path))
         for part in lineage:
             if part in self._scan.wanted and self._scan.left[part] is not Omission.SECRET:
-                return f"{self._suggest_include(part)} sends it"
+                return flag("--include", self._name_include(part)) + " sends it"
             if omission := self._scan.left.get(part):
                 return "" if omission is Omission.ENVIRONMENT else omission.value
         if not path.startswith(b"/") or is_within(self._scope.root, path) or _is_provided(path):
@@ -100,8 +103,8 @@ class FailureHints(Notices):
         if Omission.SECRET in map(judge_name, path.split(b"/")):
             return Omission.SECRET.value
         if is_within(path, self._consent.widest_root):
-            return f"--root {self._names.quote(self._consent.widest_root)} sends it"
-        return f"--include {self._names.quote(path)} sends it"
+            return flag("--root", self._names.to_argument(self._consent.widest_root)) + " sends it"
+        return flag("--include", self._names.to_argument(path)) + " sends it"
 
     def _find_unsent_models(self, output: bytes) -> list[bytes]:
         """The cached models that the command, its script or its output names; else all."""

@@ -2,20 +2,25 @@
 
 import os
 from collections.abc import Collection, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import replace
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
+from econode.exec.job import OpenJob
 from econode.exec.path_names import NAMES_SHOWN, PathNames, join_few
 from econode.folders.accepting import Acceptance, list_approvable
 from econode.folders.approvals import find_place
 from econode.folders.baseline import load_terms
-from econode.folders.held import Held, get_job
+from econode.folders.held import Held, get_job, list_paths
 from econode.folders.placing import Report
 from econode.folders.project import Project
-from econode.formats.commands.manifest import Kind, list_parents
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import Kind
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold
 from econode.text.quantities import format_count
+from econode.text.wording import Text, join
 
 _HEADINGS = {
     Hold.OWN_SOURCE: "your own source code",
@@ -32,6 +37,22 @@ _HEADINGS = {
 """In the order in which they are listed."""
 
 
+@contextmanager
+def explain_delivery_errors(job: str) -> Iterator[None]:
+    remedy = f"none of your files is lost; correct that, and run: econode job fetch {job}"
+    try:
+        yield
+    except OSError as error:
+        detail = f"the command's files cannot all be delivered: {error.strerror or error}"
+        where = os.fsdecode(error.filename or "")
+        raise Problem("undelivered", detail, where=where, remedy=remedy) from None
+    except Problem as problem:
+        is_sellers = problem.type == "seller-failed"  # the user has nothing to correct
+        retry = f"none of your files is lost; to ask once more, run: econode job fetch {job}"
+        advice = problem.texts.remedy or (retry if is_sellers else remedy)
+        raise problem.reword(remedy=advice) from None
+
+
 def has_failed(report: Report) -> bool:
     """Whether a result is lost, or could not be put in place."""
     return bool(report.refused or report.lost) or any(
@@ -42,13 +63,6 @@ def has_failed(report: Report) -> bool:
 def choose_exit_code(exit_code: int, report: Report) -> int:
     """A command's own failure wins over trouble with its results."""
     return exit_code or (OWN_FAILURE_EXIT_CODE if has_failed(report) else 0)
-
-
-def list_paths(records: Collection[Held]) -> set[bytes]:
-    """The paths of held changes, without the folders that their files imply."""
-    paths = {held.entry.path for held in records}
-    files = {held.entry.path for held in records if held.entry.kind in (Kind.FILE, Kind.LINK)}
-    return files | (paths - {parent for path in paths for parent in list_parents(path)})
 
 
 class Reporter:
@@ -75,33 +89,11 @@ class Reporter:
             parts.append(f"{format_count(len(list_paths(report.held)), 'change')} held")
         return "; ".join(parts) or "no file changed"
 
-    def finish(self, report: Report, may_ask: bool, repeats: bool = False) -> None:
-        """Print all that follows a job's summary. If the user then accepts, `report` is updated.
+    def finish(self, report: Report, may_ask: bool, repeats: bool = False) -> Report:
+        """Print all that follows a job's summary. Returns the report with what the user accepts.
 
         Unless it `repeats`, held changes are listed in full only if one of them is new.
         """
-        self._print_details(report, may_ask, repeats)
-        self._fill_summary(report)
-
-    def _fill_summary(self, report: Report) -> None:
-        def list_applied(*kinds: Kind) -> list[str]:
-            return sorted({os.fsdecode(x.path) for x in report.applied if x.kind in kinds})
-
-        summary = self._display.summary
-        summary.folder = self._project.folder
-        summary.arrived = list_applied(Kind.FILE, Kind.LINK)
-        summary.deleted = list_applied(Kind.DELETED)
-        reasons = {held.entry.path: _name_reason(held) for held in report.held}
-        summary.held = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
-        failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
-        summary.not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
-        if has_failed(report) and summary.error is None:
-            open_paths = [path for path, why in summary.held.items() if why == Hold.OPEN.value]
-            first = min([*summary.not_delivered, *open_paths], default="")
-            detail = "not all results could be delivered"
-            self._display.note_problem(Problem("undelivered", detail, where=first))
-
-    def _print_details(self, report: Report, may_ask: bool, repeats: bool) -> None:
         self._print_notes(report, can_undo=bool(report.replaced))
         unconfirmed = [held for held in report.held if held.is_unconfirmed]
         if unconfirmed:
@@ -112,10 +104,29 @@ class Reporter:
                 "held only for later runs at this partner, since a build's state with its paths"
                 f" would fail here: {self._names.summarize(list_paths(bound))}"
             )
-        report.held = _list_acceptable(report.held)
+        report = replace(report, held=_list_acceptable(report.held))
         if report.held:
-            self._print_held(report, may_ask, repeats)
-        report.held += unconfirmed + bound
+            report = self._print_held(report, may_ask, repeats)
+        report = replace(report, held=report.held + unconfirmed + bound)
+        self._fill_summary(report)
+        return report
+
+    def _fill_summary(self, report: Report) -> None:
+        def list_applied(*kinds: Kind) -> list[str]:
+            return sorted({os.fsdecode(x.path) for x in report.applied if x.kind in kinds})
+
+        reasons = {held.entry.path: _name_reason(held) for held in report.held}
+        failures = dict.fromkeys(report.lost, "too large or too many") | report.refused
+        waiting = {os.fsdecode(x): reasons[x] for x in sorted(list_paths(report.held))}
+        not_delivered = {os.fsdecode(path): why for path, why in sorted(failures.items())}
+        self._display.note_folder(self._project.folder)
+        arrived, deleted = list_applied(Kind.FILE, Kind.LINK), list_applied(Kind.DELETED)
+        self._display.note_delivery(arrived, deleted, waiting, not_delivered)
+        if has_failed(report) and self._display.summary.error is None:
+            open_paths = [path for path, why in waiting.items() if why == Hold.OPEN.value]
+            first = min([*not_delivered, *open_paths], default="")
+            detail = "not all results could be delivered"
+            self._display.note_problem(Problem("undelivered", detail, where=first))
 
     def _describe_versions(self, records: list[Held]) -> str:
         folders = sorted({f"{RESULTS_FOLDER}/{held.run}".encode() for held in records})
@@ -125,10 +136,10 @@ class Reporter:
             f" econode job fetch {self._job} --accept {self._names.quote(folders[0])}"
         )
 
-    def _print_held(self, report: Report, may_ask: bool, repeats: bool) -> None:
+    def _print_held(self, report: Report, may_ask: bool, repeats: bool) -> Report:
         if not repeats and all(held.is_named for held in report.held):
             self._display.print_status(self._describe_outdated(report.held))
-            return
+            return report
         acceptance = Acceptance(self._project, self._job)
         approvable = list_approvable(report.held)
         folder = self._locate_held(report.held)
@@ -138,7 +149,7 @@ class Reporter:
             line = f"out of date here, and held in {folder}: {'; '.join(reasons)}."
             self._display.print_status(f"{line} {self._advise(report.held)}")
             acceptance.note_named(self._only_counted & sources)
-            return
+            return report
         for line in (f"held in {folder}:", *(f"  {reason}" for reason in reasons)):
             self._display.print_status(line)
         acceptance.note_named(self._only_counted & sources)
@@ -146,21 +157,25 @@ class Reporter:
             accepted = acceptance.approve(approvable)
             self._display.print_status(f"accepted; {self.describe_changes(accepted)}")
             self._print_notes(accepted, can_undo=False)
-            report.applied += accepted.applied
-            report.held = _list_acceptable(accepted.held)
-            report.refused |= accepted.refused
+            report = replace(
+                report,
+                applied=report.applied + accepted.applied,
+                held=_list_acceptable(accepted.held),
+                refused=report.refused | accepted.refused,
+            )
         if report.held:
             self._display.print_status(self._describe_outdated(report.held))
+        return report
 
     def _print_notes(self, report: Report, can_undo: bool) -> None:
         """Print one line for what is worth knowing, and one for each kind of failure."""
-        notes = [f"to take that back: econode job undo {self._job}"] if can_undo else []
+        notes: list[Text] = [f"to take that back: econode job undo {self._job}"] if can_undo else []
         if report.discarded:
             notes.append(f"left at the partner, and discarded: {_join(report.discarded)}")
         if report.remarks:
-            notes.append(f"note: {self._names.summarize_reasons(report.remarks)}")
+            notes.append("note: " + self._names.summarize_reasons(report.remarks))
         if notes:
-            self._display.print_status("; ".join(notes))
+            self._display.print_status(join("; ", notes))
         if report.lost:
             self._display.print_status(
                 f"lost in whole or in part, as too large or too many: {_join(report.lost)}."
@@ -168,7 +183,7 @@ class Reporter:
             )
         if report.refused:
             reasons = self._names.summarize_reasons(report.refused)
-            self._display.print_status(f"not delivered: {reasons}")
+            self._display.print_status("not delivered: " + reasons)
 
     def _locate_held(self, records: list[Held]) -> str:
         jobs = {get_job(held.run) for held in records}
@@ -233,6 +248,10 @@ class Reporter:
         if any(held.is_own_source for held in records):  # accepting a folder leaves these alone
             line += f"To overwrite your version of one: {command} PATH. "
         return f"{line}To take the results: {command} {' '.join(map(self._names.quote, places))}"
+
+
+def make_reporter(job: OpenJob, shipment: Shipment) -> Reporter:
+    return Reporter(job.display, shipment.project, job.short_id, job.consent.working_folder)
 
 
 def _join(names: set[bytes]) -> str:

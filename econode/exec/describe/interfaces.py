@@ -1,63 +1,118 @@
-"""Renames the options of `econode exec` in a message, for the interface that was called."""
+"""Translates between an interface and `Options`: it reads what was given, and spells options."""
 
 import json
-import re
-from enum import StrEnum
+from collections.abc import Mapping
+from functools import cache, partial
+from typing import Any
+
+from econode.exec.describe.forms import SWITCH
+from econode.exec.describe.option import Interface, Offered
+from econode.exec.describe.options import EXCLUSIONS, OPTIONS, PREREQUISITES, Options
+from econode.formats.commands.steps import WORKSPACE_ARGV
+from econode.problem import Problem
+from econode.text.wording import Flag, Text, flag, join, render
+
+_OMITTED = Options(argv=())
 
 
-class Door(StrEnum):
-    PYTHON = "python"
-    MCP = "mcp"
-    HTTP = "http"
+@cache
+def list_offered(interface: Interface) -> Mapping[str, Offered]:
+    """An interface's options, by the names of their fields."""
+    declared = ((field, option.interfaces[interface]) for field, option in OPTIONS.items())
+    return {field: each for field, each in declared if isinstance(each, Offered)}
 
 
-_COMMON = {"with": "tools", "cores": "cores", "budget": "budget"}
-_NAMES = {
-    Door.PYTHON: _COMMON
-    | {name: name for name in ("on", "memory", "gpus", "env", "image", "root", "include")}
-    | {
-        name: name
-        for name in ("outputs", "yes", "detach", "retry", "after", "system", "entrypoint")
+def read_options(interface: Interface, given: Mapping[str, Any], **fixed: Any) -> Options:
+    """Build the description of a command. Raises Problem.
+
+    `given` has values within their forms' bounds, by the interface's names; None stands for an
+    omitted one. `fixed` has the fields that the interface sets itself.
+    """
+    values = {}
+    for field, offered in list_offered(interface).items():
+        value = given.get(offered.name)
+        if (value := offered.default if value is None else value) is not None:
+            try:
+                values[field] = offered.form.read(value)
+            except ValueError as error:
+                raise Problem("invalid-request", str(error), where=mention(field)) from None
+    options = Options(interface=interface, **values, **fixed)
+    if conflict := find_conflict(options):
+        raise Problem("invalid-request", conflict)
+    return options
+
+
+def describe_workspace(idle_s: int) -> dict[str, Any]:
+    """The fixed fields of a workspace. It gets the environment that a shell would, for any step."""
+    return {"argv": ("sh",), "typed_argv": WORKSPACE_ARGV, "idle_s": idle_s}
+
+
+def is_set(options: Options, field: str) -> bool:
+    """Whether a field asks for something. One that declines, as `--no-system` does, does not."""
+    value = getattr(options, field)
+    return bool(value) or (value == "" and getattr(_OMITTED, field) is None)
+
+
+def find_conflict(options: Options) -> Text:
+    """Why the options cannot be used together; empty if they can."""
+    for field, effect, others in EXCLUSIONS:
+        if is_set(options, field) and (excluded := [x for x in others if is_set(options, x)]):
+            return mention(field) + f" {effect}: leave out " + join(" and ", map(mention, excluded))
+    for field, effect, needed in PREREQUISITES:
+        if is_set(options, field) and not is_set(options, needed):
+            return mention(field) + f" {effect}: add " + mention(needed)
+    if options.has_columns and not isinstance(options.each, str):
+        return mention("has_columns") + " reads a table of inputs: name a file in " + flag("--each")
+    return ""
+
+
+def mention(field: str) -> Text:
+    """A field of `Options`, for a message."""
+    if field == "idle_s":
+        return "a workspace"
+    return flag(list_offered(Interface.CLI)[field].name.partition("/")[0])
+
+
+@cache
+def _list_flags() -> Mapping[str, tuple[str, bool]]:
+    """By flag: its field, and the value that it gives a switch."""
+    return {
+        name: (field, not index)
+        for field, offered in list_offered(Interface.CLI).items()
+        for index, name in enumerate(offered.name.split("/"))
     }
-    | {"time": "time_limit", "check": "verify"},
-    Door.MCP: _COMMON | {"memory": "memory", "detach": "detach"},
-    Door.HTTP: _COMMON
-    | {"on": "on", "gpus": "gpus", "env": "env", "memory": "memory_bytes", "time": "time_limit_s"},
-}
-_SWITCHES = ("yes", "detach", "retry", "check", "system")
-_LISTS = ("with", "include", "outputs")
-_OF_EXEC = "|".join([*_NAMES[Door.PYTHON], "dry-run", "forget", "fresh-cache"])
-_OPTION = re.compile(
-    r"`econode [^`]*`|econode (?:job|exec) [^;.]*"  # a whole command line stays as it is
-    rf"|(?<![\w-])--({_OF_EXEC})(?![\w-])"
-    r"(?: ('[^']*'|\S*[^\s,;.]|\.+(?=\s|$)))?"
-)
-_NO_VALUE = ("and", "or", "sends", "brings", "outside", "for")
-"""Words that follow an option in a sentence, without being its value."""
 
 
-def rename_options(text: str, door: Door) -> str:
-    def rename(found: re.Match[str]) -> str:
-        option, word = found.groups()
-        if option is None:
-            return found[0]
-        has_value = option in (*_LISTS, "root") and word is not None and word not in _NO_VALUE
-        rest = "" if word is None or has_value else f" {word}"
-        if (name := _NAMES[door].get(option)) is None:
-            typed = found[0].removesuffix(rest)
-            lead = "" if door is Door.PYTHON else "the owner's "
-            return f"{lead}`econode exec {typed}`{rest}"
-        if option in _SWITCHES:
-            return _assign(door, name, True) + rest
-        if not has_value:
-            return f"`{name}`{rest}"
-        value = word.strip("'")
-        return _assign(door, name, [value] if option in _LISTS else value)
-
-    if door is Door.PYTHON:
-        text = text.replace("--no-system", "system=False")
-    return _OPTION.sub(rename, text)
+def spell(interface: Interface, mentioned: Flag) -> str:
+    """An option as an interface's user writes it, or the command that has it."""
+    if interface is Interface.CLI:
+        return str(mentioned)
+    field, is_on = _list_flags()[mentioned.name]
+    if (offered := list_offered(interface).get(field)) is None:
+        lead = "" if interface is Interface.PYTHON else "the owner's "
+        return f"{lead}`econode exec {mentioned}`"
+    if not (offered.form is SWITCH or mentioned.values):
+        return f"`{offered.name}`"
+    value = is_on if offered.form is SWITCH else offered.form.suggest(mentioned.values)
+    if interface is Interface.PYTHON:
+        return f"{offered.name}={value!r}"
+    return f'"{offered.name}": {json.dumps(value)}'
 
 
-def _assign(door: Door, name: str, value: object) -> str:
-    return f"{name}={value!r}" if door is Door.PYTHON else f'"{name}": {json.dumps(value)}'
+def word_text(interface: Interface, text: Text) -> str:
+    return render(text, partial(spell, interface))
+
+
+def word_problem(interface: Interface, problem: Problem) -> Problem:
+    texts = problem.texts._asdict()
+    return problem.reword(**{name: word_text(interface, text) for name, text in texts.items()})
+
+
+def describe_option(interface: Interface, field: str) -> str:
+    """An option's help for a program's author."""
+    option = OPTIONS[field]
+    offered = list_offered(interface)[field]
+    text = join(" ", (option.help, offered.form.help))
+    if option.if_omitted and offered.default is None:
+        text += " Default: " + option.if_omitted + "."
+    return word_text(interface, text)

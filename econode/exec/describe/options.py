@@ -1,82 +1,372 @@
-"""The options of a command at a seller."""
+"""The one description of a command, with each of its options and their illegal combinations.
 
-from collections.abc import Sequence
-from dataclasses import dataclass
-from typing import NamedTuple
+The command line, Python, MCP and HTTP derive their parameters from these declarations. After a
+change, `make generate` rewrites `CommandOptions` and the manual's pages.
+"""
 
-from econode.folders.scope import ExtraKind
-from econode.formats.commands.queue_messages import NO_BID
-from econode.problem import Problem
-from econode.text.quantities import Unclear, read_size
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, fields
 
-_MEMORY_BYTES_MIN = 16 << 20
+from econode.exec.describe import forms
+from econode.exec.describe.forms import NAME, SWITCH, TEXT, TEXTS, Form, PortPair, count
+from econode.exec.describe.option import Interface, Lacking, Offered, Option, option
+from econode.schemas.commands import ON_CHARS_MAX
+from econode.text.wording import flag
 
-
-class PortPair(NamedTuple):
-    local: int
-    remote: int
+_OWNERS_CHOICE = Lacking("the owner chooses the folder and the partners")
+_OWNERS_FILES = Lacking("an agent chooses nothing that goes from this machine")
+_NO_MACHINE = Lacking("HTTP never reads the node's machine")
+_NO_PROJECT = Lacking("the caller uploads the files, and judges the results")
+_NEEDS_ATTENDANT = Lacking("a process at the project must attend it")
+_NEEDS_PERSON = Lacking("it serves a person at a terminal")
+_WORKSPACE_PORTS = Lacking("only Python's workspaces forward ports")
+_OWNERS_BID = Lacking("only a person outbids others")
+_UPKEEP = Lacking("it is the owner's upkeep")
+_HAS_SUMMARY = Lacking("its results are data already")
+_AGENT_REPEATS = Lacking("the caller can cancel or repeat a command")
+_AGENT_LISTS = Lacking("an agent lists the inputs that it wants")
+_EACH = flag("--each")
 
 
 @dataclass(frozen=True, kw_only=True)
 class Options:
+    """A command, as its `interface` was given it."""
+
     argv: Sequence[str]
-    on: str | None
-    """The names of the allowed sellers, with commas between them."""
-    cores: int | None
-    memory_bytes: int
-    variables: dict[str, str]
-    budget: int | None
-    paths: list[tuple[ExtraKind, str]]
-    """The arguments of --root, --include and --outputs."""
-    has_fresh_cache: bool = False
-    forgets: bool = False
-    is_detached: bool
-    each: str | None = None
-    has_columns: bool = False
-    after: str | None = None
-    """The id of the job that this one follows, or a prefix of it."""
-    resumes: bool = False
-    shares_inputs: bool = False
-    is_confirmed: bool
-    gpus: int | None = None
-    time_limit_s: int = 0
-    bid: int = NO_BID
-    has_terminal: bool = False
-    ports: Sequence[PortPair] = ()
-    may_retry: bool = False
-    is_checked: bool = False
-    tools: Sequence[str] = ()
-    """The arguments of --with."""
+    interface: Interface = Interface.CLI
     idle_s: int = 0
     """If set, the job is a workspace, which ends after so long without a step."""
-    image: str = ""
-    entry_point: str | None = None
-    """The program in place of the image's entry point; empty for none."""
-    system: bool | None = None
-    """True for --system and False for --no-system. With None, the user's earlier answer counts."""
-    uses_entry_point: bool = True
-    """False if `argv` is the image's own command, which begins with its entry point."""
     typed_argv: Sequence[str] = ()
     """The command with its launcher, if `argv` has lost one."""
+    uses_entry_point: bool = True
+    """False if `argv` is the image's own command, which begins with its entry point."""
+
+    on: str | None = option(
+        None,
+        "Run only at this partner, or these: bob,cy.",
+        NAME,
+        cli="--on",
+        python="on",
+        mcp=_OWNERS_CHOICE,
+        http=Offered("on", Form(str, {"min_length": 1, "max_length": ON_CHARS_MAX})),
+        metavar="PEER",
+    )
+    cores: int | None = option(
+        None,
+        "The cores to reserve.",
+        count(1, 512),
+        cli="--cores",
+        python="cores",
+        mcp="cores",
+        http="cores",
+        if_omitted="borrow idle ones; in a sweep, 1",
+    )
+    memory_bytes: int = option(
+        0,
+        "The memory to reserve.",
+        forms.SIZE,
+        cli="--memory",
+        python="memory",
+        mcp="memory",
+        http=Offered("memory_bytes", forms.BYTES),
+        metavar="SIZE",
+    )
+    gpus: int | None = option(
+        None,
+        "The GPUs to reserve.",
+        count(0, 64),
+        cli="--gpus",
+        python="gpus",
+        mcp="gpus",
+        http=Offered("gpus", count(0, 64), default=0),
+        if_omitted="all granted; in a sweep, 1",
+        ability="has_queue",
+    )
+    time_limit_s: int = option(
+        0,
+        "Send TERM after this run time, and kill a minute later.",
+        forms.SECONDS,
+        cli=Offered("--time", forms.DURATION),
+        python="time_limit",
+        mcp=_AGENT_REPEATS,
+        http="time_limit_s",
+        ability="has_queue",
+        metavar="DURATION",
+    )
+    may_retry: bool = option(
+        False,
+        "Begin again after a partner's reboot or failure.",
+        SWITCH,
+        cli="--retry",
+        python="retry",
+        mcp=_AGENT_REPEATS,
+        http=_AGENT_REPEATS,
+        ability="has_queue",
+    )
+    is_checked: bool = option(
+        False,
+        "Also run it at another owner's machine, and compare first.",
+        SWITCH,
+        cli="--check",
+        python="verify",
+        mcp="check",
+        http=_NEEDS_ATTENDANT,
+        ability="states_conditions",
+    )
+    bid: int | None = option(
+        None,
+        "Bid so many times the rate for the next turn. [2]",
+        forms.MULTIPLE,
+        cli="--urgent",
+        python=_OWNERS_BID,
+        mcp=_OWNERS_BID,
+        http=_OWNERS_BID,
+        ability="has_queue",
+        metavar="[MULTIPLE]",
+    )
+    """In percent of the rate."""
+    has_terminal: bool = option(
+        False,
+        "Give it a terminal, as for a shell.",
+        SWITCH,
+        cli="--tty",
+        python=_NEEDS_PERSON,
+        mcp=_NEEDS_PERSON,
+        http=_NEEDS_PERSON,
+        ability="has_streams",
+        short="-t",
+    )
+    ports: Sequence[PortPair] = option(
+        (),
+        "Forward its port to this machine.",
+        forms.PORTS,
+        cli="--port",
+        python=_WORKSPACE_PORTS,
+        mcp=_WORKSPACE_PORTS,
+        http=_WORKSPACE_PORTS,
+        ability="has_streams",
+        metavar="[HERE:]PORT",
+    )
+    variables: Mapping[str, str] = option(
+        {},
+        "Send these environment variables. Your others stay here.",
+        forms.VARIABLES,
+        cli=Offered("--env", forms.ASSIGNMENTS),
+        python="env",
+        mcp=Lacking("a line of shell sets its own"),
+        http=Offered("env", forms.BOUNDED_VARIABLES, default={}),
+        metavar="NAME[=VALUE]",
+    )
+    tools: Sequence[str] = option(
+        (),
+        "Bring a missing program from conda-forge: make, r-base.",
+        TEXTS,
+        cli="--with",
+        python="tools",
+        mcp=Offered("tools", TEXTS, default=()),
+        http=Offered("tools", forms.BOUNDED_TEXTS, default=()),
+        ability="installs_tools",
+        metavar="PACKAGE",
+    )
+    system: bool | None = option(
+        None,
+        "Run in a copy of this machine's system, which the partner can read, or in the partner's.",
+        SWITCH,
+        cli="--system/--no-system",
+        python="system",
+        mcp=_OWNERS_FILES,
+        http=_NO_MACHINE,
+        if_omitted="as answered before",
+    )
+    image: str = option(
+        "",
+        "Run in this image: one of Docker or Podman, an OCI layout or an archive.",
+        NAME,
+        cli="--image",
+        python="image",
+        mcp=_OWNERS_FILES,
+        http=_NO_MACHINE,
+        ability="runs_images",
+        metavar="NAME|PATH",
+    )
+    entry_point: str | None = option(
+        None,
+        "With " + flag("--image") + ": replace its entry point; '' removes it.",
+        TEXT,
+        cli="--entrypoint",
+        python="entrypoint",
+        mcp=_OWNERS_FILES,
+        http=_NO_MACHINE,
+        metavar="PROGRAM",
+    )
+    budget: int | None = option(
+        None,
+        "The most credits to spend.",
+        count(0, 1 << 50),
+        cli="--budget",
+        python="budget",
+        mcp="budget",
+        http="budget",
+    )
+    root: str | None = option(
+        None,
+        "Send this folder, and start in the current one.",
+        TEXT,
+        cli="--root",
+        python="root",
+        mcp=_OWNERS_CHOICE,
+        http=_NO_PROJECT,
+        metavar="FOLDER",
+    )
+    includes: Sequence[str] = option(
+        (),
+        "Also send a hidden path, a link's target, or (read-only) an outside path.",
+        TEXTS,
+        cli="--include",
+        python="include",
+        mcp=_OWNERS_FILES,
+        http=_NO_PROJECT,
+        metavar="PATH",
+    )
+    outputs: Sequence[str] = option(
+        (),
+        "Let it write, replace and delete any data in this folder.",
+        TEXTS,
+        cli="--outputs",
+        python="outputs",
+        mcp=Lacking("only the owner accepts held files"),
+        http=_NO_PROJECT,
+        metavar="FOLDER",
+    )
+    is_detached: bool = option(
+        False,
+        "Return once the partner has everything. The command goes on.",
+        SWITCH,
+        cli="--detach",
+        python="detach",
+        mcp="detach",
+        http=Lacking("its commands are always detached"),
+    )
+    after: str | None = option(
+        None,
+        "Start when this job has succeeded, from its files.",
+        forms.JOB,
+        cli="--after",
+        python="after",
+        mcp="after",
+        http="after",
+        metavar="JOB",
+    )
+    each: str | Sequence[str] | None = option(
+        None,
+        "Run once for each matching file, or for each line of a file. The placeholders"
+        " are {}, {.}, {/}, {//}, {/.} and {#}.",
+        forms.INPUTS,
+        cli=Offered("--each", TEXT),
+        python="each",
+        mcp="each",
+        http=_NEEDS_ATTENDANT,
+        metavar="PATTERN|FILE",
+    )
+    """A pattern, a file, or the inputs themselves."""
+    has_columns: bool = option(
+        False,
+        "With " + _EACH + ": read a CSV or TSV table, and fill {1} and {name}.",
+        SWITCH,
+        cli="--columns",
+        python="columns",
+        mcp=_AGENT_LISTS,
+        http=_NEEDS_ATTENDANT,
+    )
+    resumes: bool = option(
+        False,
+        "With " + _EACH + ": skip the inputs that have succeeded.",
+        SWITCH,
+        cli="--resume",
+        python="resume",
+        mcp=_AGENT_LISTS,
+        http=_NEEDS_ATTENDANT,
+    )
+    shares_inputs: bool = option(
+        False,
+        "With " + _EACH + ": let every run see all inputs.",
+        SWITCH,
+        cli="--all-inputs",
+        python="all_inputs",
+        mcp=_OWNERS_FILES,
+        http=_NEEDS_ATTENDANT,
+    )
+    has_fresh_cache: bool = option(
+        False,
+        "Empty the project's ~/.cache at the partner first.",
+        SWITCH,
+        cli="--fresh-cache",
+        python=_UPKEEP,
+        mcp=_UPKEEP,
+        http=_UPKEEP,
+    )
+    forgets: bool = option(
+        False,
+        "Run nothing; have partners delete all of this project.",
+        SWITCH,
+        cli="--forget",
+        python=_UPKEEP,
+        mcp=_UPKEEP,
+        http=_UPKEEP,
+    )
+    is_confirmed: bool = option(
+        False,
+        "Agree that a partner can read the current folder, and ask nothing.",
+        SWITCH,
+        cli="--yes",
+        python="yes",
+        mcp=_OWNERS_CHOICE,
+        http=_NO_PROJECT,
+        short="-y",
+    )
+    is_dry_run: bool = option(
+        False,
+        "Only list what would be sent.",
+        SWITCH,
+        cli="--dry-run",
+        python=_NEEDS_PERSON,
+        mcp=_NEEDS_PERSON,
+        http=_NO_PROJECT,
+    )
+    prints_json: bool = option(
+        False,
+        "Print a summary as JSON; all else goes to stderr.",
+        SWITCH,
+        cli="--json",
+        python=_HAS_SUMMARY,
+        mcp=_HAS_SUMMARY,
+        http=_HAS_SUMMARY,
+    )
 
 
-def read_memory(text: str | None, source: str) -> int:
-    """The bytes of a size such as 8GiB; 0 for None. Raises Problem."""
-    if text is None:
-        return 0
-    try:
-        size = read_size(text)
-    except Unclear as error:
-        raise Problem("invalid-request", str(error), where=source) from None
-    if size < _MEMORY_BYTES_MIN:
-        detail = f"expected at least 16MiB, with a unit, got {text!r}"
-        raise Problem("invalid-request", detail, where=source)
-    return size
+OPTIONS: Mapping[str, Option] = {x.name: x.metadata[Option] for x in fields(Options) if x.metadata}
+"""By the names of their fields."""
 
-
-def list_paths(
-    root: str | None, includes: Sequence[str], outputs: Sequence[str]
-) -> list[tuple[ExtraKind, str]]:
-    paths = [] if root is None else [(ExtraKind.ROOT, root)]
-    paths += [(ExtraKind.INCLUDE, text) for text in includes]
-    return paths + [(ExtraKind.OUTPUTS, text) for text in outputs]
+EXCLUSIONS = (
+    ("forgets", "runs nothing", ("each", "is_dry_run", "after", "is_checked", "image", "system")),
+    ("image", "has its own programs", ("tools", "system")),
+    ("after", "starts a command", ("is_dry_run",)),
+    ("has_terminal", "needs one command in the foreground", ("is_detached", "each")),
+    ("ports", "needs one command in the foreground", ("is_detached", "each")),
+    (
+        "is_checked",
+        "compares whole results while you wait",
+        ("has_terminal", "ports", "is_detached"),
+    ),
+    ("prints_json", "describes a plain run", ("has_terminal", "is_dry_run")),
+    ("has_terminal", "does not outlast a reboot", ("may_retry",)),
+    ("idle_s", "is one run that takes steps", ("may_retry", "is_checked", "after", "each")),
+)
+"""A field, what it does, and the fields that it therefore excludes."""
+PREREQUISITES = (
+    ("entry_point", "replaces that of an image", "image"),
+    ("shares_inputs", "shares inputs", "each"),
+    ("has_columns", "reads a table of inputs", "each"),
+    ("resumes", "skips inputs", "each"),
+)
+"""A field, what it does, and the field that it therefore needs."""

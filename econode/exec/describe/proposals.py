@@ -9,6 +9,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
+from econode.exec.link import explain
 from econode.folders.consent import Consent
 from econode.folders.scope import Extra, ExtraKind, is_within
 from econode.formats.commands.container_paths import find_mount_obstacle
@@ -38,11 +39,10 @@ def propose_named(consent: Consent, argv: Sequence[str]) -> None:
     covered = (consent.widest_root, *typed.list_paths(ExtraKind.INCLUDE))
     named = {models[word]: os.fsdecode(word) for word in words if word in models}
     usable = [x for x in named if not (is_within(x, *covered) or _is_unmountable(x))]
-    consent.models = {Extra(ExtraKind.INCLUDE, x): named[x] for x in usable[:_MODELS_MAX]}
-    consent.proposed |= consent.models.keys()
+    consent.propose_models({Extra(ExtraKind.INCLUDE, x): named[x] for x in usable[:_MODELS_MAX]})
     for program in runners.keys() & set(map(os.path.basename, words)):
         if not typed.allows_dependencies(runners[program]) and _has_packages(runners[program]):
-            consent.proposed.add(Extra(ExtraKind.DEPENDENCIES, runners[program]))
+            consent.propose([Extra(ExtraKind.DEPENDENCIES, runners[program])])
 
 
 def _is_unmountable(path: bytes) -> bool:
@@ -73,9 +73,16 @@ def _list_runners(consent: Consent) -> Iterator[tuple[bytes, bytes]]:
                 yield name.removeprefix(b"."), path
 
 
+def is_ignored(folder: bytes) -> bool:
+    """Whether an ignore file names a folder. Raises Problem."""
+    from econode.project.ignoring import Verdict, load_ignore_rules  # slow to import
+
+    with explain():
+        return load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is Verdict.IGNORED
+
+
 def _has_packages(folder: bytes) -> bool:
-    from econode.exec.pack.dependencies import is_ignored  # slow to import
-    from econode.project.wheelhouse import list_installed
+    from econode.project.wheelhouse import list_installed  # slow to import
 
     return not is_ignored(folder) and bool(list_installed(folder))
 

@@ -11,17 +11,19 @@ import sys
 from collections.abc import Iterator, Mapping
 from contextlib import closing
 
+from msgspec.structs import replace
+
+from econode.exec.describe.proposals import is_ignored
 from econode.exec.link import explain
-from econode.exec.pack.environment import Environment
+from econode.exec.pack.environment import Environment, combine, make_files_part
 from econode.folders.project import Project
 from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.formats.commands.manifest import list_parents
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
 from econode.problem import Problem
 from econode.project import languages
-from econode.project.ignoring import Verdict, load_ignore_rules
 from econode.project.target import Target
 
 _FOLDER = b".dependencies"
@@ -46,21 +48,21 @@ def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
             yield Extra(ExtraKind.DEPENDENCIES, lock)
 
 
-def add_caches(environment: Environment, scope: Scope) -> None:
-    """Add what the agreed lock files need, and the wheels. Raises OSError or Problem."""
+def pack_caches(scope: Scope) -> Environment:
+    """The files that the agreed lock files need, and the wheels. Raises OSError or Problem."""
+    parts = []
     for extra in list_locks(scope.working_folder, scope.root):
         language = languages.find_by_lock(extra.path)
         if not (language and language.cache and scope.allows_dependencies(extra.path)):
             continue
         top = _FOLDER + b"/" + language.name.encode()
         files = languages.list_cached(extra.path)
-        _add_files(environment, top, files)
+        part = _pack_files(top, files)
         places = language.cache.mounts or _list_own_places(files, scope)
         mounts = ((top + b"/" + os.fsencode(x), os.fsencode(target)) for x, target in places)
-        new = [x for x in mounts if x[0] in environment.entries and x not in environment.mounts]
-        environment.mounts += tuple(new)
-        environment.variables |= language.cache.variables
-    _add_wheels(environment, scope)
+        used = tuple(mount for mount in mounts if mount[0] in part.entries)
+        parts.append(replace(part, mounts=used, variables=language.cache.variables))
+    return combine([_pack_wheels(scope), *parts])
 
 
 def _list_own_places(files: Mapping[str, str], scope: Scope) -> Iterator[tuple[str, str]]:
@@ -81,36 +83,32 @@ def list_runner_folders(scope: Scope) -> list[bytes]:
     return sorted(x for x in filter(languages.is_test_runners, named) if not is_ignored(x))
 
 
-def is_ignored(folder: bytes) -> bool:
-    """Whether an ignore file names a folder. Raises Problem."""
-    with explain():
-        return load_ignore_rules(os.path.dirname(folder)).judge(folder, True) is Verdict.IGNORED
-
-
-def _add_wheels(environment: Environment, scope: Scope) -> None:
+def _pack_wheels(scope: Scope) -> Environment:
     if not (folders := list_runner_folders(scope)):
-        return
+        return Environment()
     from econode.project.wheelhouse import make_wheels  # slow to import
 
     with explain():
         files = {name: str(x) for folder in folders for name, x in make_wheels(folder).items()}
-    if files:
-        _add_files(environment, _FOLDER + b"/wheels", files)
-        environment.mounts += ((_FOLDER + b"/wheels", _WHEELS.encode()),)
-        environment.variables |= _WHEEL_VARIABLES
+    if not files:
+        return Environment()
+    top = _FOLDER + b"/wheels"
+    mounts = ((top, _WHEELS.encode()),)
+    return replace(_pack_files(top, files), mounts=mounts, variables=_WHEEL_VARIABLES)
 
 
-def _add_files(environment: Environment, top: bytes, files: Mapping[str, str]) -> None:
+def _pack_files(top: bytes, files: Mapping[str, str]) -> Environment:
+    read = []
     # The index of hashes is kept for the cache's folder, so all projects share it.
     with closing(Project(os.path.commonpath(map(os.path.dirname, files.values())))) as cache:
         for name, typed in files.items():
             path = top + b"/" + os.fsencode(name)
             location = os.path.realpath(os.fsencode(typed))
             entry, _ = cache.read_file(path, location, os.stat(location), lambda _: None)
-            environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
-            environment.entries[path] = entry
-            environment.locations[path] = location
-        cache.save_index(environment.locations)
+            read.append((entry, location))
+        part = make_files_part(read)
+        cache.save_index(part.locations)
+    return part
 
 
 def find_unrunnable(shipment: Shipment, target: Target, has_image: bool = False) -> str:

@@ -1,34 +1,27 @@
-"""Prepares a command's environment for each seller's platform: the description, the programs of
-`--with`, and the files of the installed packages that no index has."""
+"""The environment of a command at one seller, and the installed packages that no index has."""
 
 import json
 import os
-import threading
-from collections.abc import Callable, Collection, Iterator, Sequence
-from contextlib import closing, contextmanager
-from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, NamedTuple
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import closing
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import msgspec
 
 from econode.environments.captured import Captured, CarriedPackage
-from econode.environments.capturing import capture
-from econode.environments.program_packages import add_linker
-from econode.errors import Error
-from econode.exec.describe.options import Options
-from econode.exec.display import Display
+from econode.exec.job import OpenJob
 from econode.exec.link import explain
 from econode.folders.project import Project
-from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.formats.commands.messages import Account, Done
+from econode.formats.commands.messages import Account
 from econode.formats.commands.system_messages import System
-from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 from econode.project.environment_secrets import Finding
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
-from econode.project.target import Target
 from econode.schemas.commands import CommandBid
+from econode.text.wording import Text
 
 if TYPE_CHECKING:
     from econode.system.reading import ServedPart
@@ -44,7 +37,6 @@ _PATH_FILE = (
 """Puts the carried files first among the packages, since they are those on the buyer's disk."""
 SNAPSHOT_BYTES_MAX = 500_000_000
 """The most that the user's node keeps of a waiting job, so that it can move."""
-_NOTICE_SECONDS = 2.0
 _SETTINGS_SUFFIXES = (b".json", b".yaml", b".yml", b".toml", b".ini", b".cfg", b".conf")
 _PAGE_SUFFIXES = (b".html", b".svg", b".png")
 _MODULE_SUFFIXES = (b".py", b".pyc", b".so")
@@ -62,17 +54,19 @@ class SystemFiles(NamedTuple):
     bid: CommandBid
 
 
-@dataclass
-class Environment:
-    """The environment for one seller. `entries` are the files of the carried packages, `locations`
-    their paths on this machine, and `mounts` and `variables` let the command find them."""
+class Environment(msgspec.Struct, frozen=True):
+    """The environment for one seller, or a part of it.
 
-    description: bytes
-    tools: bytes
-    entries: dict[bytes, Entry] = field(default_factory=dict)
-    locations: dict[bytes, bytes] = field(default_factory=dict)
+    `entries` are the files that go along, `locations` their paths on this machine, and `mounts` and
+    `variables` let the command find them.
+    """
+
+    description: bytes = b""
+    tools: bytes = b""
+    entries: Mapping[bytes, Entry] = {}
+    locations: Mapping[bytes, bytes] = {}
     mounts: tuple[tuple[bytes, bytes], ...] = ()
-    variables: dict[str, str] = field(default_factory=dict)
+    variables: Mapping[str, str] = {}
     image: bytes = b""
     """The folder among the `entries` that holds an image's tree."""
     entry_point: tuple[str, ...] = ()
@@ -84,104 +78,71 @@ class Environment:
     """With an image, whether that has a relative path."""
 
 
-def explain_whole_copy(options: Options, terms: Done) -> str:
-    """Why all of a system or image must go before the start; empty if it need not."""
-    return "the job is detached" if options.is_detached else terms.fuse_obstacle
+def combine(parts: Sequence[Environment]) -> Environment:
+    """One environment with the files of all parts. Of other fields, the earlier part's count."""
+    single: dict[str, Any] = {
+        each.name: next(filter(None, (getattr(x, each.name) for x in parts)), each.default)
+        for each in msgspec.structs.fields(Environment)
+    }
+    merged: dict[str, Any] = {
+        "entries": {path: entry for x in parts for path, entry in x.entries.items()},
+        "locations": {path: location for x in parts for path, location in x.locations.items()},
+        "mounts": tuple(dict.fromkeys(mount for x in parts for mount in x.mounts)),
+        "variables": {name: value for x in reversed(parts) for name, value in x.variables.items()},
+    }
+    return Environment(**single | merged)
 
 
-def read_target(machine: str, response: Done) -> Target:
-    """A seller's platform, from the processor in its bid and its response to a probe."""
-    return Target(
-        machine or MACHINE,
-        response.glibc,
-        response.has_gpu,
-        response.channels,
-        response.lacking,
-        response.cuda,
-        response.linux,
-        response.microarchitecture,
+def make_files_part(files: Iterable[tuple[Entry, bytes]]) -> Environment:
+    """A part with these files, each given with its location on this machine, and their folders."""
+    entries: dict[bytes, Entry] = {}
+    locations = {}
+    for entry, location in files:
+        entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(entry.path)}
+        entries[entry.path] = entry
+        locations[entry.path] = location
+    return Environment(entries=entries, locations=locations)
+
+
+def pack_packages(
+    job: OpenJob, captured: Captured, agreed: Collection[str], refusal: Text
+) -> Environment:
+    """Carry the packages in `agreed`. `refusal` says why the others stay.
+
+    Raises Problem or OSError.
+    """
+    if withheld := captured.carried.keys() - agreed:
+        names = ", ".join(sorted(withheld))
+        job.display.print_status_once(f"left out of the environment: {names} (" + refusal + ")")
+    packages = [package for name, package in captured.carried.items() if name in agreed]
+    parts = [
+        _pack_site(job, site, [file for x in packages if x.site == site for file in x.files])
+        for site in dict.fromkeys(package.site for package in packages)
+    ]
+    description = (
+        _add_packages(captured.description, packages) if packages else captured.description
     )
+    mounts = ((_FOLDER, _TARGET.encode()),) if any(part.entries for part in parts) else ()
+    return combine([Environment(description, mounts=mounts), *parts])
 
 
-class EnvironmentPacker:
-    """Methods raise Problem or OSError."""
-
-    def __init__(self, options: Options, display: Display) -> None:
-        self._options = options
-        self._say = display.print_status_once
-        self.tools = list(options.tools)
-        """Those of `--with`, and the programs that the user has agreed to bring."""
-
-    def capture(
-        self, scope: Scope, target: Target, warn: Callable[[str], None] = lambda _: None
-    ) -> Captured:
-        if self._options.image:  # the image is the whole environment
-            return Captured(b"", {})
-        with self._announce_if_slow("listing your packages, once"):
-            return capture(
-                os.fsdecode(scope.working_folder),
-                os.environ | self._options.variables,
-                self._options.argv[0],
-                warn,
-                [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],
-                target,
-                self._options.argv[1:],
-            )
-
-    def describe_tools(self, target: Target) -> bytes:
-        if not self.tools:
-            return b""
-        from econode.environments.conda_solving import describe_tools
-
-        try:
-            with self._announce_if_slow("asking conda-forge"):
-                return describe_tools(add_linker(self.tools), target)
-        except Error as error:
-            raise Problem(error.type, error.detail, where="--with", remedy=error.remedy) from None
-
-    def pack(
-        self, scope: Scope, target: Target, agreed: Collection[str], refusal: str
-    ) -> Environment:
-        """Carry the packages in `agreed`. `refusal` says why the others stay."""
-        captured = self.capture(scope, target, self._say)
-        environment = Environment(captured.description, self.describe_tools(target))
-        if withheld := captured.carried.keys() - agreed:
-            self._say(f"left out of the environment: {', '.join(sorted(withheld))} ({refusal})")
-        packages = [package for name, package in captured.carried.items() if name in agreed]
-        for site in dict.fromkeys(package.site for package in packages):
-            files = [file for x in packages if x.site == site for file in x.files]
-            self._add_files(environment, site, files)
-        if environment.entries:
-            environment.mounts = ((_FOLDER, _TARGET.encode()),)
-        if packages:
-            environment.description = _add_packages(captured.description, packages)
-        return environment
-
-    def _add_files(self, environment: Environment, site: str, files: list[str]) -> None:
-        with closing(Project(site, self._options.variables)) as project:
-            for file in map(os.fsencode, files):
-                location = os.path.realpath(project.prefix + file)
-                if not os.path.isfile(location):  # it is missing here, too
-                    continue
-                status = os.stat(location)
-                path = _FOLDER + b"/" + file
-                entry, finding = project.read_file(path, location, status, lambda _: None)
-                if _must_stay(project.prefix + file, finding):
-                    self._say(f"left out of the environment: {os.fsdecode(file)} (a secret)")
-                    continue
-                environment.entries |= {x: Entry(x, Kind.FOLDER) for x in list_parents(path)}
-                environment.entries[path] = entry
-                environment.locations[path] = location
-            project.save_index(environment.locations)
-
-    @contextmanager
-    def _announce_if_slow(self, activity: str) -> Iterator[None]:
-        notice = threading.Timer(_NOTICE_SECONDS, self._say, [activity])
-        notice.start()
-        try:
-            yield
-        finally:
-            notice.cancel()
+def _pack_site(job: OpenJob, site: str, files: list[str]) -> Environment:
+    carried = []
+    with closing(Project(site, job.options.variables)) as project:
+        for file in map(os.fsencode, files):
+            location = os.path.realpath(project.prefix + file)
+            if not os.path.isfile(location):  # it is missing here, too
+                continue
+            path = _FOLDER + b"/" + file
+            entry, finding = project.read_file(path, location, os.stat(location), lambda _: None)
+            if _must_stay(project.prefix + file, finding):
+                line = f"left out of the environment: {os.fsdecode(file)} (a secret)"
+                job.display.print_status_once(line)
+            else:
+                carried.append((entry, location))
+        part = make_files_part(carried)
+        project.save_index(part.locations)
+    return part
 
 
 def _must_stay(location: bytes, finding: Finding) -> bool:
@@ -211,8 +172,8 @@ def _must_stay(location: bytes, finding: Finding) -> bool:
 
 def _add_packages(description: bytes, packages: list[CarriedPackage]) -> bytes:
     """Let the environment's Python find the carried packages, and give it their scripts."""
-    fields = json.loads(description)
-    fields.setdefault("files", {})["carried.pth"] = _PATH_FILE
+    described = json.loads(description)
+    described.setdefault("files", {})["carried.pth"] = _PATH_FILE
     for package in packages:
-        fields.setdefault("scripts", {}).update(package.scripts)
-    return json.dumps(fields, ensure_ascii=False, separators=(",", ":")).encode()
+        described.setdefault("scripts", {}).update(package.scripts)
+    return json.dumps(described, ensure_ascii=False, separators=(",", ":")).encode()

@@ -11,6 +11,7 @@ from econode.machine.cache_folder import find_model_cache, find_user_cache, read
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.project.ignoring import IGNORE_FILE
+from econode.text.wording import flag
 
 _CACHE_VARIABLES = (
     *("HF_DATASETS_CACHE", "SENTENCE_TRANSFORMERS_HOME", "TORCH_HOME", "NLTK_DATA"),
@@ -30,12 +31,12 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
         if path not in shipment.scan.included:
             continue  # a notice says why
         if is_within(path, b"/etc") or is_system_path(os.fsdecode(path)):
-            remedy = "--system sends your system. An edited setting then also needs a line !NAME in"
-            remedy += f" a file {IGNORE_FILE} beside it"
+            remedy = flag("--system") + " sends your system. An edited setting then also needs a"
+            remedy += f" line !NAME in a file {IGNORE_FILE} beside it"
             detail = f"expected a path apart from the system, got {os.fsdecode(path)!r}"
-            raise Problem("invalid-request", detail, where="--include", remedy=remedy)
+            raise Problem("invalid-request", detail, where=flag("--include"), remedy=remedy)
         if obstacle := find_mount_obstacle(os.fsdecode(path)):
-            raise Problem("invalid-request", obstacle, where="--include")
+            raise Problem("invalid-request", obstacle, where=flag("--include"))
         sources[path] = path
         # The container has a home directory of its own.
         for folder, there in ((home, b"~"), (find_user_cache(), b"~/.cache")):
@@ -45,7 +46,9 @@ def list_mounts(shipment: Shipment) -> tuple[tuple[bytes, bytes], ...]:
         sources[outer_git] = outer_git
     if len(sources) > INCLUDED_MOUNTS_MAX:
         detail = f"expected at most {INCLUDED_MOUNTS_MAX} places, got {len(sources)}"
-        raise Problem("too-large", detail, where="--include", remedy="name a folder above them")
+        raise Problem(
+            "too-large", detail, where=flag("--include"), remedy="name a folder above them"
+        )
     return tuple((path[1:], target) for target, path in sources.items())
 
 

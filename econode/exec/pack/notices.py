@@ -3,12 +3,11 @@
 import os
 from collections.abc import Collection, Iterator, Sequence
 
-from econode.exec.deliver.reporter import list_paths
 from econode.exec.path_names import PathNames
 from econode.folders.baseline import list_unfetched
 from econode.folders.consent import Consent
 from econode.folders.git_stand_in import SEND_HISTORY
-from econode.folders.held import Held, get_job
+from econode.folders.held import Held, get_job, list_paths
 from econode.folders.history import locate_history
 from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
 from econode.folders.shipment import Shipment
@@ -16,6 +15,7 @@ from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
 from econode.project.languages import is_test_runners
+from econode.text.wording import Text, flag, join
 
 _OPTIONS_SUGGESTED = 6
 JOBS_NAMED = 5
@@ -35,7 +35,7 @@ class Notices:
 
     def list_before_run(
         self, answered: Collection[Extra], is_first: bool, chained_jobs: Collection[str] = ()
-    ) -> Iterator[str]:
+    ) -> Iterator[Text]:
         """The lines about files that stay at home, and about held or unfetched results."""
         topic = self._history.own("left")
         named = {} if is_first else self._history.read(topic)
@@ -59,7 +59,7 @@ class Notices:
         self._history.put(topic, {path: why.name.encode() for path, why in shown.items()})
         self._history.forget(topic, named.keys() - self._scan.left.keys())
         if obstacle := self._shipment.git.obstacle:
-            yield f"this run cannot record your commit, since {obstacle}. {SEND_HISTORY}"
+            yield f"this run cannot record your commit, since {obstacle}. " + SEND_HISTORY
         yield from self._describe_results(chained_jobs)
 
     def list_lapsed(self) -> Iterator[str]:
@@ -67,39 +67,42 @@ class Notices:
             names = self._names.summarize(lapsed)
             yield f"these held results no longer count, after a change here: {names}"
 
-    def _describe_left(self, left: dict[bytes, Omission], proposed: set[Extra]) -> Iterator[str]:
-        parts = []
-        options = []
+    def _describe_left(self, left: dict[bytes, Omission], proposed: set[Extra]) -> Iterator[Text]:
+        parts: list[Text] = []
+        roots = []
+        includes = []
         for kind, path in sorted(proposed):
-            option = f"--{kind} {self._names.quote(path)}"
+            argument = self._names.to_argument(path)
             if kind is ExtraKind.OUTPUTS:
-                yield f"the setting `outputs` needs your yes on a terminal, or {option}"
+                option = flag("--outputs", argument)
+                yield "the setting `outputs` needs your yes on a terminal, or " + option
             elif kind is ExtraKind.DEPENDENCIES:
                 shown = self._names.show(path)
                 source = f"in {shown}" if os.path.isdir(path) else f"that {shown} names"
                 parts.append(f"the packages {source}")
-                options.append(f"--include {self._names.quote(path)}")
-            elif kind is not ExtraKind.PACKAGE:  # the environment's own notice names those
-                lead = "the rest of " if kind is ExtraKind.ROOT else ""
-                parts.append(lead + os.fsdecode(path))
-                options.append(option)
+                includes.append(argument)
+            elif kind is ExtraKind.ROOT:
+                parts.append(f"the rest of {os.fsdecode(path)}")
+                roots.append(flag("--root", argument))
+            elif kind is ExtraKind.INCLUDE:  # the environment's own notice names packages
+                parts.append(os.fsdecode(path))
+                includes.append(argument)
         # A line in the ignore file needs a file's own name, so these are not grouped by folder.
         missed = sorted(path for path in self._scan.missed if left.get(path) is Omission.SECRET)
         if missed:
-            parts.append(f"{self._names.list_each(missed, '--dry-run')} ({Omission.SECRET.value})")
+            parts.append(self._names.list_few(missed) + f" ({Omission.SECRET.value})")
         if others := left.keys() - set(missed):
             parts.append(self._names.summarize_reasons({x: self._explain(x) for x in others}))
-        wanted = {path for path in left if path in self._scan.wanted}
-        matches = {path for path in wanted if left[path] is Omission.SECRET}
-        includes = sorted(set(map(self._suggest_include, wanted - matches)))
-        options += includes if len(includes) <= _OPTIONS_SUGGESTED else ["--include PATH"]
-        line = f"staying here: {'; '.join(parts)}"
+        wanted = {x for x in left if x in self._scan.wanted and left[x] is not Omission.SECRET}
+        further = sorted(set(map(self._name_include, wanted)))
+        includes += further if len(further) <= _OPTIONS_SUGGESTED else ["PATH"]
+        line = "staying here: " + join("; ", parts)
         if Omission.SECRET in left.values():
             line += f". A line !NAME in {IGNORE_FILE} sends a supposed secret"
             if missed:
                 line += "; without the !, it ends this notice"
-        if options:
-            line += f". To send more: {' '.join(options)}"
+        if options := join(" ", [*roots, flag("--include", *includes) if includes else ""]):
+            line += ". To send more: " + options
         if parts:
             yield line
 
@@ -110,11 +113,12 @@ class Notices:
         folder = extra.path if os.path.isdir(extra.path) else os.path.dirname(extra.path)
         return f"it is a link into {os.fsdecode(folder)}"
 
-    def _suggest_include(self, path: bytes) -> str:
+    def _name_include(self, path: bytes) -> str:
+        """The argument of `--include` that sends a wanted path."""
         extra = self._scan.wanted[path]
         is_project_link = extra.kind is ExtraKind.LINK and not path.startswith(b"/")
         named = path if is_project_link else extra.path.removesuffix(WHOLE_IMAGE)
-        return f"--include {self._names.quote(named)}"
+        return self._names.to_argument(named)
 
     def _describe_results(self, chained_jobs: Collection[str]) -> Iterator[str]:
         continuation = self._shipment.continuation

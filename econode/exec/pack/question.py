@@ -2,12 +2,12 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.path_names import PathNames
-from econode.exec.place.system_choice import SystemChooser
+from econode.exec.place.system_choice import SystemChooser, SystemUse
 from econode.folders.consent import Consent, read_sellers
 from econode.folders.project import Project
 from econode.folders.scanning import Scan
@@ -18,6 +18,7 @@ from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
 from econode.project.languages import list_cached
 from econode.text.quantities import format_count
+from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
 
@@ -35,7 +36,8 @@ def describe_files(count: int, size: int) -> str:
 class Question:
     """Settles with the user what goes to the `recipients`, which has each name by its PeerId.
 
-    `--yes` makes it `is_confirmed`. Methods raise Problem, also on a no.
+    `--yes` makes it `is_confirmed`. It also asks about the `open_uses` of the `system`.
+    Methods raise Problem, also on a no.
     """
 
     def __init__(
@@ -46,7 +48,9 @@ class Question:
         is_confirmed: bool,
         open_project: Callable[[bytes], Project],
         system: SystemChooser | None = None,
+        open_uses: Sequence[SystemUse] = (),
     ) -> None:
+        self._open_uses = open_uses
         self._system = system
         self._display = display
         self._consent = consent
@@ -67,26 +71,23 @@ class Question:
             self._announce(new_sellers, _describe_size(shipment.scan))
         wanted = {*self._consent.proposed, *shipment.scan.wanted.values()}
         is_open = wanted - self._consent.read_answers(self._recipients).keys()
-        if self._may_ask and (is_open or self._is_system_open()) and self._ask(is_first=False):
+        if self._may_ask and (is_open or self._open_uses) and self._ask(is_first=False):
             return pack(self._find_scope())
-        if self._system is not None and self._system.is_typed and self._is_system_open():
-            self._describe_system("--system sends ")
+        if self._system is not None and self._system.is_typed and self._open_uses:
+            self._describe_system(flag("--system") + " sends ")
             self._answer_system(is_agreed=True)
         return shipment
 
-    def _is_system_open(self) -> bool:
-        return self._system is not None and bool(self._system.list_open(self._recipients))
-
-    def _describe_system(self, lead: str) -> None:
+    def _describe_system(self, lead: Text) -> None:
         from econode.exec.pack.system_offer import describe_offer  # slow to import
 
-        assert self._system is not None
-        for line in describe_offer(self._system.list_open(self._recipients), lead):
+        for line in describe_offer(self._open_uses, lead):
             self._display.print_status(line)
 
     def _answer_system(self, is_agreed: bool) -> None:
         assert self._system is not None
-        self._system.record(self._recipients, is_agreed)
+        self._system.record(self._open_uses, is_agreed)
+        self._open_uses = ()
 
     def _find_scope(self) -> Scope:
         return self._consent.find_scope(self._recipients)
@@ -114,8 +115,8 @@ class Question:
         extras = proposed | ({*survey.wanted.values(), *survey.matches} - answers.keys())
         names = PathNames(scope.root, scope.working_folder)
         for line in _describe_extras(extras, survey, names, consent):
-            self._display.print_status(f"  with {line}")
-        if offers_system := self._is_system_open():
+            self._display.print_status("  with " + line)
+        if offers_system := bool(self._open_uses):
             self._describe_system("  with ")
         answer = self._display.ask(_choose_words(is_first, extras, offers_system))
         if is_first and answer not in (YES + _ONLY if extras or offers_system else YES):
@@ -137,13 +138,13 @@ def _choose_words(is_first: bool, extras: set[Extra], offers_system: bool) -> st
 
 
 def _make_refusal() -> Problem:
-    remedy = "--yes agrees, and --dry-run lists the files"
+    remedy = flag("--yes") + " agrees, and " + flag("--dry-run") + " lists the files"
     return Problem("not-confirmed", "the folder was not sent", remedy=remedy)
 
 
 def _describe_extras(
     extras: set[Extra], survey: Survey, names: PathNames, consent: Consent
-) -> Iterator[str]:
+) -> Iterator[Text]:
     settings = consent.settings_file.name
 
     def measure(chosen: Collection[Extra]) -> str:
@@ -187,8 +188,8 @@ def _describe_extras(
         if x.path.endswith(WHOLE_IMAGE)
     )
     if matches := [path for extra, path in survey.matches.items() if extra in extras]:
-        listed = names.list_each(matches, "--dry-run")
-        yield f"these tracked files, which may hold a password or key: {listed}"
+        listed = names.list_few(matches)
+        yield "these tracked files, which may hold a password or key: " + listed
 
 
 def _describe_include(extra: Extra, consent: Consent, size: str) -> str:

@@ -11,6 +11,7 @@ from typing import NamedTuple
 
 from econode.folders.scope import is_within
 from econode.folders.shipment import Shipment
+from econode.text.wording import Text, flag
 
 _FOLDER = b"renv/library"
 _LAYOUT = re.compile(rb"(?:([\w.-]+)/)?(R-\d+\.\d+(?:-r\d+)?/[\w.-]+)")
@@ -83,7 +84,8 @@ def make_guard(libraries: Sequence[Library]) -> tuple[bytes, ...]:
     return b"/bin/sh", b"-c", _GUARD, b" ".join(map(b":".join, libraries))
 
 
-def describe_risk(libraries: Sequence[Library]) -> str:
+def describe_risk(libraries: Sequence[Library]) -> Text:
     """The line for a command that may start R in a way that no guard sees."""
     build = libraries[0].build.decode()
-    return f"renv/library is for {build}, and another R will not find it; --system brings yours"
+    risk = f"renv/library is for {build}, and another R will not find it; "
+    return risk + flag("--system") + " brings yours"

@@ -6,11 +6,12 @@ from collections.abc import Callable, Iterator
 from contextlib import suppress
 from functools import partial
 
-from econode.exec.display import Meter
-from econode.exec.job import OpenJob
-from econode.exec.pack.environment import Environment, SystemFiles
+from msgspec.structs import replace
+
+from econode.exec.display import Display, Meter
+from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
 from econode.exec.path_names import join_few
-from econode.exec.place.system_choice import SystemChooser, SystemUse
+from econode.exec.place.system_choice import SystemUse
 from econode.folders.scope import is_within
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.system_messages import (
@@ -24,6 +25,7 @@ from econode.project.ignoring import IGNORE_FILE
 from econode.system.listings import PartCache, Summary
 from econode.system.parts import Part, list_base_parts, list_root_links
 from econode.system.reading import ListedPart
+from econode.text.wording import Text, flag
 
 _EARLY_CHECK_SECONDS = 5.0
 """An early check is repeated if the command has since waited longer, for a user or another job."""
@@ -35,9 +37,8 @@ class SystemBundle:
     Each part is listed once for a job, so all of its sellers get the same version.
     """
 
-    def __init__(self, job: OpenJob, chooser: SystemChooser) -> None:
-        self._display = job.link.display
-        self._chooser = chooser
+    def __init__(self, display: Display) -> None:
+        self._display = display
         self._caches = {part: PartCache(part) for part in list_base_parts()}
         self._listed: dict[Part, ListedPart] = {}
         self._checked_s = time.monotonic()
@@ -48,30 +49,33 @@ class SystemBundle:
         for cache in self._caches.values():
             cache.end_check()
 
-    def add_to(self, environment: Environment, use: SystemUse) -> None:
+    def pack(self, use: SystemUse) -> Environment:
         assert not use.list_open()
         self._name_new_installations(use)
         wanted = [*list_base_parts(), *use.installations]
         self._list(wanted)
         listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
         reason = use.whole_copy_reason
-        environment.system_files = SystemFiles(listed, "your system", reason, use.bid)
-        environment.entries[LISTINGS_FOLDER] = Entry(LISTINGS_FOLDER, Kind.FOLDER)
+        listings = []
         parts = []
         for number, each in enumerate(listed):
             path = b"%b/%d" % (LISTINGS_FOLDER, number)
-            environment.entries[path] = Entry(path, Kind.FILE, each.summary.recipe, 0o644)
-            environment.locations[path] = bytes(each.cache.locate(each.summary))
-            targets = self._chooser.installations.list_targets(each.cache.part)
+            location = bytes(each.cache.locate(each.summary))
+            listings.append((Entry(path, Kind.FILE, each.summary.recipe, 0o644), location))
+            targets = use.found.list_targets(each.cache.part)
             parts += [SystemPart(target, each.summary.recipe) for target in targets]
         if len(parts) > SYSTEM_PARTS_MAX:
             detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
-        variables = self._chooser.installations.list_variables(use.installations)
+        variables = use.found.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
         self._check_programs(wanted, use, search_path.split(b":"))
-        environment.system = System(tuple(parts), list_root_links(), search_path, not reason)
-        environment.variables = variables | environment.variables
+        return replace(
+            make_files_part(listings),
+            variables=variables,
+            system=System(tuple(parts), list_root_links(), search_path, not reason),
+            system_files=SystemFiles(listed, "your system", reason, use.bid),
+        )
 
     def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
         """If a program of an installation stays, the PATH may lead to another of its name."""
@@ -83,23 +87,24 @@ class SystemBundle:
                         needed, path, path[len(part.top) + 1 :] in summary.private
                     )
                 self._name_shadowed(path, folders)
-        for folder in self._chooser.installations.list_unusable():
+        for folder in use.found.list_unusable():
             self._name_shadowed(folder, [folder])
 
     def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
         if names := _list_shadowed(path, folders):
             self._display.print_status_once(
                 f"{os.fsdecode(path)} stays here, so the command finds the system's"
-                f" {join_few(names)} instead; --dry-run says why"
+                f" {join_few(names)} instead; " + flag("--dry-run") + " says why"
             )
 
     def _name_new_installations(self, use: SystemUse) -> None:
-        if new := list(self._chooser.list_new_installations(use)):
+        if new := use.list_unasked():
             from econode.exec.pack.system_offer import name_few
 
             self._display.print_status_once(
-                f"newly installed, and not sent to {use.name}: {name_few(new)}. `econode exec"
-                " --system` agrees"
+                f"newly installed, and not sent to {use.name}: "
+                + name_few(new)
+                + ". `econode exec --system` agrees"
             )
 
     def _list(self, parts: list[Part]) -> None:
@@ -130,15 +135,15 @@ class SystemBundle:
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
         return Meter(self._display, f"listing {top}, once:", total).add
 
-    def explain_difference(self) -> Iterator[str]:
+    def explain_difference(self) -> Iterator[Text]:
         """Name the edited settings, which only a run on this machine has."""
         from econode.exec.pack.system_offer import list_staying, name_few
 
         summaries = {part: listed.summary for part, listed in self._listed.items()}
         if edited := list_staying(summaries, "edited"):
-            yield f"this machine has edited settings that the partner lacks: {name_few(edited)}"
+            yield "this machine has edited settings that the partner lacks: " + name_few(edited)
 
-    def explain_failure(self, output: bytes) -> Iterator[str]:
+    def explain_failure(self, output: bytes) -> Iterator[Text]:
         """Name the files of the system that have stayed here, if a failed command may need one."""
         from econode.exec.pack.system_offer import list_staying, name_few
 
@@ -147,8 +152,9 @@ class SystemBundle:
         if named := [path for path in staying if os.path.basename(path) in output]:
             yield (
                 "the output names files of your system that stayed here, as edited settings or"
-                f" supposed secrets: {name_few(named)}. To send one, put !NAME into a file"
-                f" {IGNORE_FILE} beside it"
+                " supposed secrets: "
+                + name_few(named)
+                + f". To send one, put !NAME into a file {IGNORE_FILE} beside it"
             )
 
 
@@ -160,7 +166,7 @@ def _explain_staying(program: bytes, path: bytes, is_private: bool) -> Problem:
     return Problem(
         "invalid-environment",
         f"{os.fsdecode(program)} cannot go with your system, since {cause} {os.fsdecode(path)}",
-        remedy=f"{remedy}; or use the partner's system, by --no-system",
+        remedy=f"{remedy}; or use the partner's system, by " + flag("--no-system"),
     )
 
 
@@ -175,10 +181,10 @@ def _list_shadowed(path: bytes, folders: list[bytes]) -> list[str]:
     return [os.fsdecode(os.path.basename(x)) for x in others if x != path and os.path.exists(x)]
 
 
-def _describe_withheld(summaries: dict[Part, Summary]) -> str:
+def _describe_withheld(summaries: dict[Part, Summary]) -> Text:
     from econode.exec.pack.system_offer import list_staying, name_few
 
     paths = [x for x in list_staying(summaries, "withheld") if not x.endswith(b".pyc")]
     if not paths:
         return ""
-    return f"these files of your system stay here, as supposed secrets: {name_few(paths)}"
+    return "these files of your system stay here, as supposed secrets: " + name_few(paths)

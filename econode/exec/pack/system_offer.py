@@ -5,7 +5,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from econode.exec.display import format_bytes
-from econode.exec.path_names import join_few
+from econode.exec.path_names import list_few
 from econode.exec.place.auction import USUAL_BYTES_PER_SECOND
 from econode.exec.place.system_answers import BASE
 from econode.schemas.commands import CommandBid
@@ -13,6 +13,7 @@ from econode.system.listings import PartCache, Summary
 from econode.system.packages import Packages
 from econode.system.parts import Part, list_base_parts
 from econode.text.quantities import format_count
+from econode.text.wording import Message, Text, flag
 
 if TYPE_CHECKING:
     from econode.exec.place.system_choice import SystemUse
@@ -30,8 +31,8 @@ def estimate_time(size: int, bid: CommandBid) -> str:
     return f"about {round(seconds / 3_600)} hours"
 
 
-def name_few(paths: Sequence[bytes]) -> str:
-    return join_few(list(map(os.fsdecode, paths)), full_list="--dry-run")
+def name_few(paths: Sequence[bytes]) -> Message:
+    return list_few(list(map(os.fsdecode, paths)), full_list=flag("--dry-run"))
 
 
 def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:
@@ -39,7 +40,7 @@ def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:
     return [part.top + b"/" + x for part in summaries for x in getattr(summaries[part], field)]
 
 
-def describe_offer(uses: Sequence["SystemUse"], lead: str) -> Iterator[str]:
+def describe_offer(uses: Sequence["SystemUse"], lead: Text) -> Iterator[Text]:
     """The lines about all that is open at these sellers. `lead` precedes each part.
 
     Raises OSError.
@@ -51,17 +52,17 @@ def describe_offer(uses: Sequence["SystemUse"], lead: str) -> Iterator[str]:
     summaries = {part: PartCache(part).measure(packages) for part in (*base, *installations)}
     if base:
         files, size = (sum(getattr(summaries[x], y) for x in base) for y in ("files", "size"))
-        line = f"{lead}your system: /usr, and its packages' unmodified settings"
+        line = lead + "your system: /usr, and its packages' unmodified settings"
         line += f" ({files:,} files, {format_bytes(size)})"
         if edited := list_staying(summaries, "edited"):
-            line += f". {format_count(len(edited), 'edited file')} will stay: {name_few(edited)}"
+            line += f". {format_count(len(edited), 'edited file')} will stay: " + name_few(edited)
         yield line
     if installations:
         names = ", ".join(
             f"{os.fsdecode(part.name)} ({format_bytes(summaries[part].size)})"
             for part in sorted(installations)
         )
-        yield f"{lead}your programs in {names}, without supposed secrets"
+        yield lead + f"your programs in {names}, without supposed secrets"
     total = sum(summary.size for summary in summaries.values())
     for use in uses:
         time = estimate_time(total, use.bid)

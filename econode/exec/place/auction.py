@@ -3,97 +3,102 @@
 import os
 from collections.abc import Collection
 from concurrent.futures import Future
+from typing import NamedTuple
 
 from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
 from econode.exec.place.award import Demand, Offer
-from econode.formats.commands.queue_messages import NO_BID
 from econode.pool.termination import start_thread
 from econode.problem import Problem
-from econode.schemas.commands import CommandBid
-from econode.text.memory_sizes import format_memory_size
+from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count, render_duration
+from econode.text.wording import Text, flag
 
 _SETUP_SECONDS = 20.0
 """The usual time for which a project's first run at a seller installs packages."""
 USUAL_BYTES_PER_SECOND = 2_500_000
 
 
+class Ties(NamedTuple):
+    """What earlier jobs of a project add to the choice of a seller."""
+
+    known_sellers: Collection[str] = ()
+    """Those that have had the project."""
+    project_bytes: int = 0
+    holder: str = ""
+    """The seller of the newest held results. Only a run there continues from them."""
+    predecessors_seller: str = ""
+    """The seller of the jobs that this one follows. There it can start without this node."""
+
+
 class Auction:
-    """The choice of a seller for one job. `known_sellers` have had the project before.
+    """Asks for bids on one job; the first time, at once. Methods raise Problem."""
 
-    Methods raise Problem.
-    """
-
-    def __init__(
-        self, options: Options, link: Link, name: str, known_sellers: Collection[str]
-    ) -> None:
+    def __init__(self, options: Options, link: Link, name: str) -> None:
         self._options = options
         self._link = link
         self._name = name
-        self.known_sellers = known_sellers
-        self._demand = Demand()
-        self.project_bytes = 0
-        self.holder = ""
-        """The seller of the newest held results. Only a run there continues from them."""
-        self.predecessors_seller = ""
-        """The seller of the jobs that this one follows. There it can start without this node."""
-        self.bids: list[CommandBid] = []
-        """The latest result of `list_bids`."""
-        self._prefetched: Future[list[CommandBid]] | None = Future()
+        self._prefetched: Future[CommandBids] | None = Future()
         start_thread(self._prefetch, self._prefetched)
 
-    def _prefetch(self, bids: "Future[list[CommandBid]]") -> None:
+    def _prefetch(self, bids: "Future[CommandBids]") -> None:
         try:
             bids.set_result(self._ask_bids())
         except Exception as error:  # the main thread raises it
             bids.set_exception(error)
 
-    def list_bids(self) -> list[CommandBid]:
-        """The bids of the sellers that `--on` allows. Those that the project may go to without a
-        question come first, and among them the best."""
+    def rank(self, ties: Ties) -> "Ranking":
+        """The present bids of the sellers that `--on` allows."""
         prefetched = self._prefetched
         self._prefetched = None
-        bids = prefetched.result() if prefetched else self._ask_bids()
-        self.bids = sorted(bids, key=self._rank)
-        return self.bids
+        return Ranking(self._options, prefetched.result() if prefetched else self._ask_bids(), ties)
 
-    def _rank(self, bid: CommandBid) -> tuple[float, ...]:
-        is_preferred = bid.peer == (self.predecessors_seller or self.holder)
-        return not is_preferred, not self._is_allowed(bid), *self._score(bid)
-
-    def _ask_bids(self) -> list[CommandBid]:
+    def _ask_bids(self) -> CommandBids:
         options = self._options
-        is_urgent = options.bid > NO_BID
         response = self._link.call(
             routes.BIDS,
             on=options.on,
             cores=options.cores,
-            urgent=is_urgent or None,
+            urgent=bool(options.bid) or None,
             name=self._name,
             folder=os.getcwdb().decode(errors="replace"),
         )
         if response.on != options.on:  # it would offer all sellers
-            detail = "the running node has an older release, which cannot choose by --on"
-            raise Problem("unexpected-answer", detail, remedy="upgrade the node, and restart it")
+            detail = "the running node has an older release, which cannot choose by "
+            remedy = "upgrade the node, and restart it"
+            raise Problem("unexpected-answer", detail + flag("--on"), remedy=remedy)
         for note in response.notes:
             self._link.display.print_status_once(note)
+        return response
+
+
+class Ranking:
+    """One round of `bids`. Those of sellers that may get the project without a question come
+    first, and among them the best. It does no I/O."""
+
+    def __init__(self, options: Options, response: CommandBids, ties: Ties) -> None:
+        self._options = options
+        self._ties = ties
         cores = options.cores or response.busy_cores
-        self._demand = Demand(response.core_s, cores, is_urgent, options.is_checked)
-        return list(response.bids)
+        self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
+        self.bids = sorted(response.bids, key=self._rank)
+
+    def _rank(self, bid: CommandBid) -> tuple[float, ...]:
+        is_preferred = bid.peer == (self._ties.predecessors_seller or self._ties.holder)
+        return not is_preferred, not self._is_allowed(bid), *self._score(bid)
 
     def _is_allowed(self, bid: CommandBid) -> bool:
-        is_first_run = not self.known_sellers
-        return self._options.is_confirmed or is_first_run or bid.peer in self.known_sellers
+        is_first_run = not self._ties.known_sellers
+        return self._options.is_confirmed or is_first_run or bid.peer in self._ties.known_sellers
 
     def _make_offer(self, bid: CommandBid) -> Offer:
         upload_s = 0.0
-        if bid.peer not in self.known_sellers:
+        if bid.peer not in self._ties.known_sellers:
             bytes_per_s = bid.bytes_per_s or USUAL_BYTES_PER_SECOND
-            upload_s = _SETUP_SECONDS + self.project_bytes / bytes_per_s
+            upload_s = _SETUP_SECONDS + self._ties.project_bytes / bytes_per_s
         return make_offer(bid, self._options.cores, upload_s)
 
     def _score(self, bid: CommandBid) -> tuple[bool, float, int]:
@@ -104,8 +109,8 @@ class Auction:
         return not bid.obstacle and bid.cores >= (self._options.cores or 1)
 
     def list_better(self, winner: CommandBid, waited_s: float) -> list[CommandBid]:
-        """Ask again, and return the bids for which a waiting command should leave its seller."""
-        bids = self.list_bids()
+        """The bids for which a waiting command should leave an earlier round's winner."""
+        bids = self.bids
         latest = next((x for x in bids if x.peer == winner.peer and not x.obstacle), winner)
         current = self._make_offer(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
         return [
@@ -116,10 +121,10 @@ class Auction:
             and award.is_worth_moving(current, self._make_offer(bid), self._demand)
         ]
 
-    def explain_win(self, winner: CommandBid) -> str:
+    def explain_win(self, winner: CommandBid) -> Text:
         if self._options.on is not None and len(self.bids) == 1:
             return "you chose it"
-        if winner.peer == self.predecessors_seller:
+        if winner.peer == self._ties.predecessors_seller:
             return "it has the job before it"
         behind = self.bids[self.bids.index(winner) + 1 :]
         if not (rivals := list(filter(self._could_run, behind))):
@@ -127,9 +132,9 @@ class Auction:
         rival = min(rivals, key=self._score)
         if self._score(rival) < self._score(winner):
             name = format_peer_name(rival.peer, rival.name)
-            is_holder = winner.peer == self.holder
+            is_holder = winner.peer == self._ties.holder
             cause = "it continues from held results" if is_holder else "it has had this project"
-            return f"{cause}, though {name} bids better (--on sends it there)"
+            return f"{cause}, though {name} bids better (" + flag("--on") + " sends it there)"
         if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
             return "it has more idle cores"
         return award.explain_win(self._make_offer(winner), self._make_offer(rival), self._demand)
@@ -138,17 +143,6 @@ class Auction:
         """One line for each bid, the winner's first."""
         lines = [f"winning {_describe(winner)}; {self.explain_win(winner)}"]
         return lines + [_describe(bid) for bid in self.bids if bid.peer != winner.peer]
-
-
-def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:
-    """Why a bid rules out a command of this size; empty if it does not."""
-    if bid.obstacle:
-        return bid.obstacle
-    if (cores or 1) > bid.cores:
-        return f"it shares only {format_count(bid.cores, 'core')}"
-    if memory_bytes > bid.memory_bytes:
-        return f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
-    return ""
 
 
 def make_offer(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> Offer:

@@ -13,6 +13,7 @@ from typing import NamedTuple
 import msgspec
 
 from econode.folders.history import History
+from econode.text.wording import Text, flag
 
 BASE = b"/"
 """Stands for the base system, where an installation has its `Part.name`."""
@@ -51,7 +52,7 @@ class Advice(msgspec.Struct, frozen=True):
     sellers: list[str]
     is_for_token: bool
 
-    def give(self) -> str:
+    def give(self) -> Text:
         """Note the job's failure, and return the remedy; nothing if the user has declined it."""
         declined = (read_answers(self.root, x).by_path.get(BASE) is False for x in self.sellers)
         if all(declined):
@@ -61,18 +62,19 @@ class Advice(msgspec.Struct, frozen=True):
                 history.put(name_topic(seller), {_FAILED: b""})
         if self.is_for_token:
             return "the owner can let it run in this machine's system, by `econode exec --system`"
-        return "--system runs it in a copy of your own system, with your programs and libraries"
+        effect = " runs it in a copy of your own system, with your programs and libraries"
+        return flag("--system") + effect
 
-    def explain_failure(self) -> str:
+    def explain_failure(self) -> Text:
         remedy = self.give()
-        return remedy and f"it ran in the partner's system; {remedy}"
+        return remedy and "it ran in the partner's system; " + remedy
 
     def save(self, history: History, job: str) -> None:
         if self.sellers:
             history.put(_ADVICE_TOPIC, {job.encode(): msgspec.msgpack.encode(self)})
 
 
-def explain_detached_failure(history: History, job: str) -> str:
+def explain_detached_failure(history: History, job: str) -> Text:
     """The line of a saved `Advice`; empty if the job has none."""
     stored = history.get(_ADVICE_TOPIC, job.encode())
     return msgspec.msgpack.decode(stored, type=Advice).explain_failure() if stored else ""

@@ -3,21 +3,21 @@
 import json
 import os
 import sys
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, NamedTuple
 
 from econode.environments.choosing import Choice, choose, find_program
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
-from econode.exec.pack.environment import explain_whole_copy
-from econode.exec.place.system_answers import BASE, Advice, read_answers, record_answer
+from econode.exec.place.system_answers import BASE, read_answers, record_answer
+from econode.exec.place.vetting import Need, Objection, explain_whole_copy, vet_release
 from econode.formats.commands.messages import Done
-from econode.formats.commands.revisions import SellerAbilities
 from econode.machine.platforms import MACHINE
 from econode.project.filtering import is_environment
 from econode.schemas.commands import CommandBid
+from econode.text.wording import Text, flag
 
 if TYPE_CHECKING:
     from econode.system.installations import Installations
@@ -33,9 +33,15 @@ class SystemUse:
     whole_copy_reason: str
     """Why the whole copy must go before the start; empty if files can travel as they are read."""
     answers: dict[bytes, bool]
+    found: "Installations"
+    """All installations of this machine that the job might use."""
     installations: list["Part"] = field(default_factory=list)
     programs: set[bytes] = field(default_factory=set)
     """The real paths of the command's program and of its Python."""
+
+    def list_unasked(self) -> list[bytes]:
+        """The installations that stay only because nobody could be asked."""
+        return [part.top for part in self.found.list_parts() if part.name not in self.answers]
 
     def list_open(self) -> list[bytes]:
         """The paths that the user has not agreed to yet."""
@@ -43,25 +49,28 @@ class SystemUse:
         return [path for path in paths if not self.answers.get(path)]
 
 
+class SystemChoice(NamedTuple):
+    """Without a `use`, the seller's own system runs the command.
+
+    If that fails there, the user's `is_advised`.
+    """
+
+    use: SystemUse | None = None
+    is_advised: bool = False
+
+
 class SystemChooser:
     """Methods raise Problem or OSError.
 
-    Invariants:
-    - A seller in `uses` was checked for a run in this system. The user may not have agreed yet.
-    - Only `--system` by the owner, or a yes to the question, closes what is open.
+    Only `--system` by the owner, or a yes to the question, closes what is open in a `SystemUse`.
     """
 
     def __init__(self, job: OpenJob) -> None:
         self._options = job.options
         self._consent = job.consent
         self._root = job.consent.widest_root
-        self._display = job.link.display
+        self._display = job.display
         self._variables = os.environ | job.options.variables
-        self.uses: dict[str, SystemUse] = {}
-        self.declined: dict[str, CommandBid] = {}
-        """The sellers that must be checked again, since the user has said no to something."""
-        self._advisable: set[str] = set()
-        """The sellers that run the command in their own system, and would take this one."""
         self.may_ask = not (self._options.is_confirmed or self._consent.token)
         self.may_ask = self.may_ask and self._display.can_ask()
         self.is_typed = self._options.system is True and not self._consent.token
@@ -86,49 +95,43 @@ class SystemChooser:
         terms: Done,
         program: str,
         seller_lacks: Callable[[], bool],
-    ) -> bool:
-        """Whether the command is to run in this system there. `program` is what it needs of one."""
-        self.uses.pop(bid.peer, None)
-        self._advisable.discard(bid.peer)
+    ) -> SystemChoice:
+        """`program` is what the command needs of a system."""
         is_asked_for = self._options.system
         if is_asked_for is False or self._options.image:
-            return False
-        if obstacle := _find_obstacle(bid, terms):
+            return SystemChoice()
+        if objection := _vet(bid, terms):
             if is_asked_for:
-                raise seller.make_problem(obstacle, "leave out --system to use its own system")
-            return False
+                remedy: Text = "leave out " + flag("--system") + " to use its own system"
+                raise seller.make_problem(objection.reason, remedy)
+            return SystemChoice()
         stored = read_answers(self._root, bid.peer)
         reason = explain_whole_copy(self._options, terms)
-        use = SystemUse(bid, seller.name, reason, stored.by_path)
-        if not (self.is_typed or use.answers.get(BASE)):
+        if not (self.is_typed or stored.by_path.get(BASE)):
             if is_asked_for and self._consent.token:
                 remedy = "the owner can agree, by running `econode exec --system` in this project"
                 raise seller.make_problem("a token cannot send this machine's system", remedy)
-            if BASE in use.answers or not self._is_in_system(program, None):
-                return False
+            if BASE in stored.by_path or not self._is_in_system(program, None):
+                return SystemChoice()
             is_worthwhile = self.may_ask and not self._is_plain_script()
             if not (is_worthwhile and (not reason or stored.has_failed or seller_lacks())):
-                self._advisable.add(bid.peer)
-                return False
-        self.uses[bid.peer] = use
-        return self.require(bid.peer, program)
+                return SystemChoice(is_advised=True)
+        use = SystemUse(bid, seller.name, reason, stored.by_path, self.installations)
+        return SystemChoice(use if self._has_program(use, program) else None)
 
-    def require(self, peer: str, program: str, is_python: bool = False) -> bool:
-        """Whether the system has a program. If not, the command runs in the seller's instead."""
-        use = self.uses[peer]
+    def has_python(self, use: SystemUse, description: bytes) -> bool:
+        """Whether the system has the Python of an environment."""
+        return self._has_program(use, json.loads(description or b"{}").get("interpreter", ""), True)
+
+    def _has_program(self, use: SystemUse, program: str, is_python: bool = False) -> bool:
         if self._is_in_system(program, use, is_python):
             return True
-        del self.uses[peer]
         if self._options.system or use.answers.get(BASE):
             self._display.print_status_once(
                 f"{program} is not among the programs that go with your system, so the command runs"
                 f" in the system of {use.name}"
             )
         return False
-
-    def require_python(self, peer: str, description: bytes) -> bool:
-        """Like `require`, for the Python of an environment."""
-        return self.require(peer, json.loads(description or b"{}").get("interpreter", ""), True)
 
     def _is_in_system(self, program: str, use: SystemUse | None, is_python: bool = False) -> bool:
         """Also renews the installations of `use`, since a program may add its own."""
@@ -176,19 +179,14 @@ class SystemChooser:
 
     # --- consent ----------------------------------------------------------------------------------
 
-    def list_open(self, peers: Iterable[str]) -> list[SystemUse]:
-        return [self.uses[x] for x in peers if x in self.uses and self.uses[x].list_open()]
-
-    def record(self, peers: Iterable[str], is_agreed: bool) -> None:
-        """Keep the user's answer about all that is open. After a no, check the sellers again."""
+    def record(self, uses: Iterable[SystemUse], is_agreed: bool) -> None:
+        """Keep the user's answer about all that is open. After a no, it stays open."""
         assert not self._consent.token
-        for use in self.list_open(peers):
+        for use in uses:
             paths = use.list_open()
             record_answer(self._root, use.bid.peer, paths, is_agreed)
             use.answers |= dict.fromkeys(paths, is_agreed)
-            if not is_agreed:
-                self.declined[use.bid.peer] = self.uses.pop(use.bid.peer).bid
-                self.is_typed = False
+        self.is_typed = self.is_typed and is_agreed
 
     def is_agreed(self, peer: str) -> bool:
         """Whether the system may go to a seller that may not have been checked yet."""
@@ -198,23 +196,11 @@ class SystemChooser:
         """From now on, a seller gets only what the user has agreed to for it before."""
         self.may_ask = self.is_typed = False
 
-    def list_new_installations(self, use: SystemUse) -> Iterator[bytes]:
-        """Those that stay only because nobody could be asked."""
-        return (x.top for x in self.installations.list_parts() if x.name not in use.answers)
 
-    # --- failures ---------------------------------------------------------------------------------
-
-    def make_advice(self, peers: Collection[str]) -> Advice:
-        """The advice for a failure at these sellers."""
-        sellers = sorted(self._advisable.intersection(peers))
-        return Advice(self._root, sellers, bool(self._consent.token))
-
-
-def _find_obstacle(bid: CommandBid, terms: Done) -> str:
+def _vet(bid: CommandBid, terms: Done) -> Objection | None:
     if sys.platform != "linux":
-        return "it runs Linux, and so cannot run this machine's system"
+        return Objection("it runs Linux, and so cannot run this machine's system")
     if (bid.machine or MACHINE) != MACHINE:
-        return f"it has a processor of the kind {bid.machine}, and your system is for {MACHINE}"
-    if not SellerAbilities.from_revision(terms.revision).runs_systems:
-        return "its release is too old for --system; its owner can upgrade"
-    return ""
+        kind = f"it has a processor of the kind {bid.machine}"
+        return Objection(f"{kind}, and your system is for {MACHINE}")
+    return vet_release(terms, [Need(flag("--system"), "runs_systems")])

@@ -7,28 +7,26 @@ from contextlib import closing, suppress
 from econode.environments.conda_solving import describe_tools
 from econode.environments.program_packages import Toolchain, read_home_version
 from econode.errors import Error
-from econode.exec.display import YES, Display
+from econode.exec.display import YES
+from econode.exec.job import OpenJob
+from econode.exec.place.candidates import Candidate
 from econode.folders.consent import Consent
 from econode.folders.history import History
 from econode.problem import Problem
 from econode.project.target import Target
+from econode.text.wording import flag
 
 _TOPIC = "toolchains"
 
 
 def offer_toolchain(
-    toolchain: Toolchain,
-    program: str,
-    seller: str,
-    target: Target,
-    consent: Consent,
-    display: Display,
-    is_confirmed: bool,
+    job: OpenJob, toolchain: Toolchain, program: str, candidate: Candidate
 ) -> list[str]:
     """Return the values for `--with`. Raises Problem if none exists, or the user does not agree."""
+    consent, display, seller = job.consent, job.display, candidate.seller.name
     home_version = read_home_version(toolchain, os.fsdecode(consent.widest_root))
     try:
-        specs, version = _choose_version(toolchain, home_version, target)
+        specs, version = _choose_version(toolchain, home_version, candidate.target)
     except Error as error:
         detail = f"{seller} lacks {program}, and conda-forge does not supply it: {error.detail}"
         detail += f" (you have {home_version})" if home_version else ""
@@ -41,7 +39,7 @@ def offer_toolchain(
         line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
     with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
-        if is_confirmed or history.get(_TOPIC, key) is not None:
+        if job.options.is_confirmed or history.get(_TOPIC, key) is not None:
             display.print_status_once(f"{line}, so that goes along")
             return specs
         if display.can_ask():
@@ -49,8 +47,8 @@ def offer_toolchain(
             if display.ask("Bring it, also for later runs? [y/N]") in YES:
                 history.put(_TOPIC, {key: b""})
                 return specs
-    options = " ".join(f"--with {spec}" for spec in specs)
-    raise Problem("seller-failed", line, remedy=f"{options} brings it, and so does --yes")
+    remedy = flag("--with", *specs) + " brings it, and so does " + flag("--yes")
+    raise Problem("seller-failed", line, remedy=remedy)
 
 
 def is_remembered(toolchain: Toolchain, consent: Consent) -> bool:

@@ -6,12 +6,13 @@ from collections.abc import Sequence
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 
-from econode.exec.describe.options import PortPair
+from econode.exec.describe.forms import PortPair
 from econode.exec.link import Seller
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.formats.commands.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
 from econode.pool.termination import start_thread
 from econode.problem import Problem
+from econode.text.wording import flag
 
 _LAST_OUTPUT_SECONDS = 30.0
 
@@ -78,7 +79,9 @@ def _listen(pair: PortPair) -> socket.socket:
         cause = str(error.strerror).partition(" (")[0]
         detail = f"port {pair.local} of this machine cannot be used: {cause}"
         other = 10_000 + (pair.local + 1) % 10_000
-        raise Problem("port-taken", detail, remedy=f"try --port {other}:{pair.remote}") from None
+        raise Problem(
+            "port-taken", detail, remedy="try " + flag("--port", f"{other}:{pair.remote}")
+        ) from None
 
 
 def _stop_listening(listener: socket.socket) -> None:

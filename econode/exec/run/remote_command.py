@@ -11,7 +11,7 @@ from econode.errors import Error
 from econode.exec import transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.link import Seller
+from econode.exec.link import Seller, SellerFailed
 from econode.folders.delivery import Delivery
 from econode.folders.placing import Report
 from econode.formats.commands import messages
@@ -41,12 +41,11 @@ BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
 
 
-class CommandForgotten(Problem):
+class CommandForgotten(SellerFailed):
     """The seller no longer has a command, so its results will never come."""
 
     def __init__(self, seller: Seller) -> None:
-        problem = seller.make_problem("it no longer has this command")
-        super().__init__(problem.type, problem.detail)
+        super().__init__(seller.name, "it no longer has this command")
 
 
 def encode_purchase(
@@ -136,7 +135,7 @@ class RemoteCommand:
     def follow(
         self,
         write: Callable[[int, bytes], object],
-        on_phase: Callable[[str], None],
+        on_phase: Callable[[Progress], None],
         *,
         waits: bool = True,
     ) -> Outcome | None:
@@ -152,7 +151,7 @@ class RemoteCommand:
             for stream, data in messages.split_log(progress.log):
                 write(stream, data)
             if progress.is_waiting and progress.phase != phase:
-                on_phase(progress.phase)
+                on_phase(progress)
             phase = progress.phase
             if progress.outcome is not None:
                 self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}

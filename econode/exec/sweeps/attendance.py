@@ -12,18 +12,21 @@ import tempfile
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from functools import partial
 from typing import IO
 
 from msgspec.structs import replace
 
-from econode.exec import routes
+from econode.exec import routes, transfer
+from econode.exec.link import SellerFailed
 from econode.exec.sweeps.notes import explain_failure
 from econode.exec.sweeps.resume_log import Item
-from econode.exec.sweeps.sweep import Sweep
+from econode.exec.sweeps.sweep import PackedSweep
 from econode.folders.placing import Report
+from econode.folders.shipment import Shipment
+from econode.formats.commands.manifest import Entry
 from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT, Outcome
 from econode.problem import Problem
 from econode.schemas.sweeps import (
@@ -34,6 +37,7 @@ from econode.schemas.sweeps import (
     SweepRun,
     SweepTurn,
 )
+from econode.text.wording import Text, flag
 
 Output = Mapping[int, IO[bytes]]
 Work = Callable[[Item, SweepRun, Output], Outcome]
@@ -42,6 +46,7 @@ _EAGER_SECONDS = 3.0
 _EAGER_TURN_SECONDS = 0.05
 _TURN_SECONDS = 0.4
 _FAILURE_CHARS_MAX = 500
+_NOT_SENT = "it is not among the files that are sent; see " + flag("--dry-run")
 
 
 class Place:
@@ -71,19 +76,43 @@ class Place:
         """Begin to deliver a run that has ended in the place's queue. It must not block."""
 
 
+class HomePlace(Place):
+    """The user's own machine. This base runs no input, and reads the project's own files."""
+
+    def __init__(self, shipment: Shipment, slots: int = 0) -> None:
+        super().__init__(None, "this machine", slots)
+        self._shipment = shipment
+
+    @property
+    def shares_real_folder(self) -> bool:
+        return False
+
+    def open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
+        """The source of the files that sellers get."""
+        return self._shipment.open_chunks(entries)
+
+    def stop(self) -> None:
+        """End the processes of its runs."""
+
+
 class Attendance:
     """`items` are the inputs in the node's order: those that can only run here come first."""
 
-    def __init__(self, sweep: Sweep) -> None:
-        self._sweep = sweep
-        self._link = sweep.launch.link
-        self._display = sweep.launch.display
-        self.items: list[Item] = []
-        self._home_only = 0
+    def __init__(self, packed: PackedSweep) -> None:
+        self._packed = packed
+        self._sweep = sweep = packed.sweep
+        self._link = sweep.job.link
+        self._display = sweep.job.display
+        self.items = sorted(sweep.pending, key=lambda item: item not in packed.home_only)
+        self.failures: dict[Item, Text] = {
+            item: _NOT_SENT if item in packed.home_only else "no machine could run it"
+            for item in sweep.pending
+        }
+        """For each input that has not succeeded, the reason to give if the sweep ends now."""
         self.places: list[Place] = []
         self.expected = 0
         """The number of places that are being opened."""
-        self.done = len(sweep.items) - len(sweep.list_unfinished())
+        self.done = len(sweep.items) - len(sweep.pending)
         self.failed = 0
         self.failing_sellers: set[str] = set()
         self.runs_by_location = Counter[str]()
@@ -91,13 +120,8 @@ class Attendance:
         self.fatal_error: BaseException | None = None
         self.is_over = threading.Event()
         self._news = threading.Event()
-        self._eager_until_s = 0.0
-
-    def begin(self) -> None:
-        """Call this once the sweep is divided."""
-        self.items = sorted(self._sweep.list_unfinished(), key=lambda item: not item.is_local_only)
-        self._home_only = sum(item.is_local_only for item in self.items)
         self._news.set()
+        self._eager_until_s = 0.0
 
     def spawn(self, work: Callable[[], None]) -> None:
         def guard() -> None:
@@ -137,10 +161,10 @@ class Attendance:
         with self._display.lock:
             places = list(self.places)
             turn = SweepTurn(
-                self._sweep.launch.packer.shipment.scope.root,
+                self._packed.cargo.shipment.scope.root,
                 self._sweep.cores,
                 len(self.items),
-                self._home_only,
+                len(self._packed.home_only),
                 bool(self.expected),
                 tuple(map(_take_news, places)),
             )
@@ -202,20 +226,23 @@ class Attendance:
             try:
                 outcome = work(item, run, output)
             except (Problem, OSError) as error:
-                self.note_fault(place, run, Outcome(failure=str(error), has_begun=False))
+                self.note_error(place, run, error)
                 return
             if outcome.is_machines_failure:
-                self.note_fault(place, run, outcome)
+                self._note_fault(place, run, outcome)
             else:
                 self._finish(place, run, outcome, output)
 
-    def note_fault(self, place: Place, run: SweepRun, outcome: Outcome) -> None:
+    def note_error(self, place: Place, run: SweepRun, error: Problem | OSError) -> None:
+        """An input could not begin at a machine."""
+        self._note_fault(place, run, Outcome(failure=name_cause(error), has_begun=False))
+
+    def _note_fault(self, place: Place, run: SweepRun, outcome: Outcome) -> None:
         """A machine has failed an input. The node gives it to another, if there is one."""
-        reason = outcome.failure.removeprefix(f"{place.name}: ")
         with self._display.lock:
             if not self.is_over.is_set():
-                self.items[run.index].failure = f"{place.name}: {reason}"
-                place.results.append(_make_result(run, replace(outcome, failure=reason)))
+                self.failures[self.items[run.index]] = f"{place.name}: {outcome.failure}"
+                place.results.append(_make_result(run, outcome))
         self._news.set()
 
     def _finish(self, place: Place, run: SweepRun, outcome: Outcome, output: Output) -> None:
@@ -232,11 +259,11 @@ class Attendance:
                     self._display.write(stream, data)
             self.runs_by_location[place.location] += 1
             if failure:
-                item.failure = f"{failure}, {place.location}"
+                self.failures[item] = f"{failure}, {place.location}"
                 self.failed += 1
                 self.failing_sellers.update(filter(None, [place.peer]))
             else:
-                item.has_succeeded = True
+                self.failures.pop(item, None)
                 self.done += 1
                 self._sweep.resume_log.note_success(item.key, item.text)
             place.results.append(_make_result(run, outcome))
@@ -248,7 +275,7 @@ class Attendance:
         except OSError as error:  # further results would be paid for, and lost as well
             detail = f"the files of {item.text} cannot be written: {error}"
             self.fatal_error = Problem(
-                "undelivered", detail, remedy="correct that, and add --resume"
+                "undelivered", detail, remedy="correct that, and add " + flag("--resume")
             )
             self.is_over.set()
             raise
@@ -260,6 +287,11 @@ class Attendance:
         return (
             outcome if outcome.exit_code else replace(outcome, failure=explain_failure(0, report))
         )
+
+
+def name_cause(error: Problem | OSError) -> str:
+    """Why a machine has failed an input, without the machine's name."""
+    return str(error.reason if isinstance(error, SellerFailed) else error)
 
 
 def _take_news(place: Place) -> SweepPlace:

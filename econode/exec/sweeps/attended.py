@@ -2,60 +2,142 @@
 
 import os
 import time
+from collections.abc import Mapping
 from contextlib import ExitStack, suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
 
-from econode.exec.deliver.reporter import has_failed
-from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.launch import describe_cost
-from econode.exec.place.candidates import explain_no_seller
+from econode.exec.deliver.reporter import has_failed, make_reporter
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, describe_cost
+from econode.exec.job import OpenJob
+from econode.exec.pack.packer import Packer
+from econode.exec.place.placer import Placer
+from econode.exec.place.refusals import explain_no_seller
 from econode.exec.routes import CANCEL, SHOW
-from econode.exec.sweeps.attendance import Attendance
+from econode.exec.sweeps.attendance import Attendance, HomePlace
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
+from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.scout import Scout
+from econode.exec.sweeps.seller_places import Crew
 from econode.exec.sweeps.sweep import Sweep, interrupt_on_termination
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline
 from econode.folders.placing import Report
 from econode.problem import Problem
 from econode.text.quantities import format_count
-from node.features.pooling.exec.commands.local_runs import LocalRuns
+from econode.text.wording import Text, flag
+
+if TYPE_CHECKING:
+    from econode.exec.own_machine import OwnMachine
 
 _REPORT_SECONDS = 1.0
 
 
-class EachRunner:
-    def __init__(self, sweep: Sweep) -> None:
-        self._sweep = sweep
-        self._launch = sweep.launch
-        self._display = sweep.launch.display
-        self._cleanup = ExitStack()
-        self._attendance = Attendance(sweep)
-        self._local = LocalRuns(sweep, self._attendance, self._cleanup)
-        self._scout = Scout(sweep, self._attendance, self._local)
+def attend_sweep(sweep: Sweep, placer: Placer, packer: Packer, own: "OwnMachine | None") -> int:
+    """Returns the exit code. Raises Problem."""
+    job = sweep.job
+    interrupt_on_termination()
+    if not sweep.pending:
+        count = len(sweep.items)
+        job.display.print_status(f"{count} of {count} done" + _close(job, count, {}))
+        sweep.take_over_followers()
+        return 0
+    with ExitStack() as cleanup:
+        with job.fail_on_error():
+            crew = _gather(sweep, placer, packer, own, cleanup)
+        return _Attendant(crew, Scout(crew, placer)).run()
+
+
+def _gather(
+    sweep: Sweep, placer: Placer, packer: Packer, own: "OwnMachine | None", cleanup: ExitStack
+) -> Crew:
+    job = sweep.job
+    candidates, problems = sweep.place(placer)
+    runs_here = own is not None and bool(own.count_slots(sweep))
+    if not (candidates or runs_here):
+        raise explain_no_seller(problems, sweep.program)
+    for obstacle in problems if candidates else [explain_no_seller(problems)]:
+        job.display.print_status_once(obstacle.texts.detail)
+    packed = sweep.pack(packer, candidates, runs_here)
+    attendance = Attendance(packed)
+    shipment = packed.cargo.shipment
+    Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job.short_id)
+    names = [NotedInput(x.number, os.fsencode(x.text), b"", b"", []) for x in attendance.items]
+    SweepNotes(os.getcwdb(), "", names, None, {}).save(shipment.project.history, job.short_id)
+    home = own.open_place(packed, attendance, cleanup) if own and runs_here else HomePlace(shipment)
+    sampler = None
+    if job.options.is_checked:
+        from econode.exec.checks.recruiter import Recruiter  # slow to import
+        from econode.exec.checks.sampler import Sampler
+
+        recruiter = Recruiter(job, placer, packer, sweep.program, own)
+        sampler = Sampler(packed, attendance, home, recruiter)
+        sampler.require_checkers()
+    return Crew(packed, packer, attendance, home, sampler)
+
+
+def _close(job: OpenJob, done: int, failures: Mapping[Item, Text]) -> str:
+    """Report the job's end. Returns its cost, as the end of a line."""
+    reason = next((f"{item.text}: {why}" for item, why in failures.items()), "")
+    with suppress(Problem):  # the node has just stopped
+        return (
+            f", {describe_cost(job.report(reason, done=done, failed=len(failures), closed=True))}"
+        )
+    return ""
+
+
+class _Attendant:
+    def __init__(self, crew: Crew, scout: Scout) -> None:
+        self._crew = crew
+        self._scout = scout
+        self._sweep = crew.packed.sweep
+        self._shipment = crew.packed.cargo.shipment
+        self._attendance = crew.attendance
+        self._job = self._sweep.job
+        self._display = self._job.display
 
     def run(self) -> int:
-        """Returns the exit code. Raises Problem."""
-        with self._cleanup:
-            return self._run_all()
-
-    def _run_all(self) -> int:
-        interrupt_on_termination()
+        attendance = self._attendance
         try:
-            if self._attendance.done < len(self._sweep.items):
-                self._start_machines()
-                self._follow()
+            self._announce()
+            if self._crew.home.slots:
+                attendance.places.append(self._crew.home)
+            self._scout.start()
+            self._follow()
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
-            if self._attendance.runs_by_location:
+            if attendance.runs_by_location:
                 self._print_interruption()
             raise
-        if self._attendance.fatal_error is not None:
-            self._stop(self._attendance.fatal_error)
-            raise self._attendance.fatal_error
+        if attendance.fatal_error is not None:
+            self._stop(attendance.fatal_error)
+            raise attendance.fatal_error
         exit_code = self._print_summary()
-        if not self._sweep.list_unfinished():
+        if not attendance.failures:
             self._sweep.take_over_followers()
         return exit_code
+
+    def _announce(self) -> None:
+        packed, slots_here = self._crew.packed, self._crew.home.slots
+        if packed.cargo.parcels:
+            packed.announce_hidden_inputs()
+        if packed.cargo.parcels and slots_here and packed.home_only:
+            count = format_count(len(packed.home_only), "input")
+            line = f"{count} can only run here, in the real folder; " + flag("--dry-run")
+            line += " says why a file stays, and " + flag("--root") + " or " + flag("--include")
+            self._display.print_status(line + " sends more")
+        locations = [f"{slots_here} here"] if slots_here else []
+        for parcel in packed.cargo.parcels:
+            bid = parcel.candidate.bid
+            limit = "up to " if bid.free_cores < bid.cores else ""
+            slots = self._sweep.count_slots(bid, bid.cores)
+            locations.append(f"{limit}{slots} at {parcel.candidate.seller.name}")
+        left = format_count(len(self._sweep.pending), "input")
+        job = self._job
+        self._display.print_status(
+            f"job {job.short_id} runs {left}; at once {', '.join(locations)}"
+        )
+        self._display.announce_attended(job.link.job)
 
     def _follow(self) -> None:
         attendance = self._attendance
@@ -69,118 +151,60 @@ class EachRunner:
             for place in list(self._scout.places.values()):
                 place.finish()
 
-    def _start_machines(self) -> None:
-        launch = self._launch
-        sweep = self._sweep
-        bids, problems = sweep.check_sellers()
-        runs_here = bool(self._local.count_slots())
-        if not (bids or runs_here):
-            raise explain_no_seller(problems, sweep.program)
-        for obstacle in problems if bids else [explain_no_seller(problems)]:
-            self._display.print_status_once(obstacle.detail)
-        launch.packer.prepare(bids, runs_here)
-        sweep.divide()
-        self._attendance.begin()
-        shipment = launch.packer.shipment
-        Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, launch.job)
-        names = [
-            NotedInput(x.number, os.fsencode(x.text), b"", b"", []) for x in self._attendance.items
-        ]
-        SweepNotes(os.getcwdb(), "", names, None, {}).save(shipment.project.history, launch.job)
-        if runs_here:
-            self._local.prepare(has_partners=bool(bids))
-        if launch.options.is_checked:
-            from econode.exec.checks.sampler import Sampler  # slow to import
-
-            self._scout.sampler = Sampler(sweep, self._attendance, self._local)
-            self._scout.sampler.prepare(bids)
-        if bids:
-            self._announce_differences(runs_here)
-        locations = [f"{self._local.slots} here"] if runs_here else []
-        for bid in bids:
-            limit = "up to " if bid.free_cores < bid.cores else ""
-            slots = sweep.count_slots(bid, bid.cores)
-            locations.append(f"{limit}{slots} at {launch.checker.make_seller(bid).name}")
-        left = format_count(len(sweep.list_unfinished()), "input")
-        self._display.print_status(f"job {launch.job} runs {left}; at once {', '.join(locations)}")
-        self._attendance.places += [self._local] if runs_here else []
-        self._scout.start(bids)
-
-    def _announce_differences(self, runs_here: bool) -> None:
-        self._sweep.announce_hidden_inputs()
-        if runs_here and (count := sum(item.is_local_only for item in self._sweep.items)):
-            self._display.print_status(
-                f"{format_count(count, 'input')} can only run here, in the real folder;"
-                " --dry-run says why a file stays, and --root or --include sends more"
-            )
-
     def _show_progress(self) -> None:
-        attendance = self._attendance
-        self._display.show_progress(
-            f"{attendance.done} of {len(self._sweep.items)} done, {attendance.failed} failed"
-        )
+        done, failed = self._attendance.done, self._attendance.failed
+        self._display.show_progress(f"{done} of {len(self._sweep.items)} done, {failed} failed")
         state = ""
         with suppress(Problem):  # the node is restarting
-            state = self._launch.report(
-                done=self._attendance.done, failed=self._attendance.failed
-            ).state
+            state = self._job.report(done=done, failed=failed).state
         if state == "cancelled":
             raise Problem("job-cancelled", "the job was cancelled")
 
     def _stop(self, cause: BaseException) -> None:
+        attendance = self._attendance
         with self._display.lock:
-            self._attendance.is_over.set()
-        link = self._launch.link
+            attendance.is_over.set()
+        link = self._job.link
         try:
             # The report comes first, since the node cancels a job whose line closes without one.
             with suppress(Problem):  # the node has stopped
                 if isinstance(cause, KeyboardInterrupt):
                     link.call(CANCEL, prefix=link.job)
-                self._launch.report(
-                    done=self._attendance.done, failed=self._attendance.failed, closed=True
-                )
+                self._job.report(done=attendance.done, failed=attendance.failed, closed=True)
         finally:
             link.runs.close()
-            self._local.stop()
+            self._crew.home.stop()
 
     def _print_interruption(self) -> None:
-        link = self._launch.link
+        link = self._job.link
         line = f"stopped after {format_count(self._attendance.done, 'input')}"
         with suppress(Problem):  # the node has stopped
             # The runs that were just cancelled may still bill their last seconds.
             line += f", {describe_cost(link.call(SHOW, prefix=link.job))} so far"
-        self._display.print_status(f"{line}; --resume does the rest")
-        self._launch.make_reporter().finish(self._attendance.report, may_ask=False)
+        self._display.print_status(f"{line}; " + flag("--resume") + " does the rest")
+        make_reporter(self._job, self._shipment).finish(self._attendance.report, may_ask=False)
 
     def _print_summary(self) -> int:
-        failed = self._sweep.list_unfinished()
-        for item in failed:
-            self._display.report_failed_input(item.text, item.failure)
-        self._launch.explain_system(self._attendance.failing_sellers)
-        if self._scout.sampler is not None:
-            self._scout.sampler.print_summary()
-        line = f"{self._attendance.done} of {len(self._sweep.items)} done"
-        if self._attendance.runs_by_location:
-            counts = ", ".join(
-                f"{count} {location}"
-                for location, count in self._attendance.runs_by_location.items()
-            )
-            line += f" (ran {counts})"
-        with suppress(Problem):  # the node has just stopped
-            reason = f"{failed[0].text}: {failed[0].failure}" if failed else ""
-            job = self._launch.report(
-                reason, done=self._attendance.done, failed=len(failed), closed=True
-            )
-            line += f", {describe_cost(job)}"
-        remedy = "; --resume runs only the failed inputs" if failed else ""
-        report = self._attendance.report
-        if report == Report():
+        attendance = self._attendance
+        failures = attendance.failures
+        for item, reason in failures.items():
+            self._display.report_failed_input(item.text, reason)
+        self._crew.packer.explain_failure(attendance.failing_sellers)
+        if self._crew.sampler is not None:
+            self._crew.sampler.print_summary()
+        line = f"{attendance.done} of {len(self._sweep.items)} done"
+        if counts := [f"{count} {where}" for where, count in attendance.runs_by_location.items()]:
+            line += f" (ran {', '.join(counts)})"
+        line += _close(self._job, attendance.done, failures)
+        remedy = "; " + flag("--resume") + " runs only the failed inputs" if failures else ""
+        if attendance.report == Report():
             self._display.print_status(line + remedy)
-            return 1 if failed else 0
-        reporter = self._launch.make_reporter()
-        report.held = Acceptance(self._launch.packer.shipment.project, self._launch.job).list_held()
-        self._display.print_status(f"{line}; {reporter.describe_changes(report)}{remedy}")
-        reporter.finish(report, may_ask=not self._launch.options.is_confirmed)
-        if has_failed(report) and not failed:
+            return 1 if failures else 0
+        reporter = make_reporter(self._job, self._shipment)
+        held = Acceptance(self._shipment.project, self._job.short_id).list_held()
+        report = replace(attendance.report, held=held)
+        self._display.print_status(f"{line}; {reporter.describe_changes(report)}" + remedy)
+        report = reporter.finish(report, may_ask=not self._job.options.is_confirmed)
+        if has_failed(report) and not failures:
             return OWN_FAILURE_EXIT_CODE
-        return 1 if failed or not all(held.is_bound for held in report.held) else 0
+        return 1 if failures or not all(held.is_bound for held in report.held) else 0

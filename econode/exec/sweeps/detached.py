@@ -10,27 +10,32 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from econode.exec import routes, transfer
-from econode.exec.place.candidates import explain_no_seller
+from econode.exec.pack.packer import Packer
+from econode.exec.place.candidates import Candidate, announce_limits
+from econode.exec.place.placer import Placer
+from econode.exec.place.refusals import explain_no_seller
 from econode.exec.routes import CANCEL
+from econode.exec.run.absence import arrange_absence
 from econode.exec.run.remote_command import (
     CONNECT_TIMEOUT_SECONDS,
     RemoteCommand,
 )
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item, name_topic
-from econode.exec.sweeps.sweep import Sweep, await_array, interrupt_on_termination
+from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
 from econode.folders.project import FileChanged
 from econode.formats.commands.manifest import Entry, count_bytes
-from econode.formats.commands.messages import STDOUT
 from econode.formats.commands.queue_messages import WAITING_MAX, ListQueue, QueueListing
 from econode.formats.commands.sweep_rules import deal
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepArray, SweepInput, SweepPlan
 from econode.text.quantities import format_count
+from econode.text.wording import flag
 
 SPARE_BYTES_MAX = 64_000_000
 """Every seller gets so much of the last inputs' own files, so that those inputs can move."""
+_EACH = flag("--each")
 _POLL_SECONDS = 0.2
 _PINNED_LOSS_MAX = 0.2
 """A seller with a greater loss is no place for inputs that cannot move. Two witnesses of wrong work
@@ -41,7 +46,7 @@ exceed it."""
 class _Share:
     """One seller's array. `room` is the number of further commands that may wait there."""
 
-    bid: CommandBid
+    candidate: Candidate
     command: RemoteCommand
     room: int
     common: bytes = b""
@@ -49,107 +54,121 @@ class _Share:
     own_manifests: tuple[bytes, ...] = ()
     is_bought: bool = False
 
+    @property
+    def bid(self) -> CommandBid:
+        return self.candidate.bid
 
-class Detacher:
-    """Methods raise Problem or OSError."""
 
-    def __init__(self, sweep: Sweep) -> None:
+class _Shares:
+    """The sellers that are left for a sweep, by PeerId, and why the others are not."""
+
+    def __init__(self, sweep: Sweep, placer: Placer) -> None:
         self._sweep = sweep
-        self._launch = sweep.launch
-        self._display = sweep.launch.display
-        self._items = sweep.list_unfinished()
-        self._shares: dict[str, _Share] = {}
-        self._problems: list[Problem] = []
-        self._recipes: dict[Item, bytes] = {}
-
-    def run(self) -> int:
-        launch = self._launch
-        if not self._items:
-            launch.report(done=len(self._sweep.items), failed=0, closed=True)
-            self._display.print_status("all inputs have succeeded before")
-            self._sweep.take_over_followers()
-            self._display.write(STDOUT, f"{launch.job}\n".encode())
-            return 0
-        if (count := len(self._items)) > SWEEP_INPUTS_MAX:
-            detail = f"expected at most {SWEEP_INPUTS_MAX:,} inputs with --detach, got {count:,}"
-            remedy = "give each run several inputs, or leave out --detach"
-            raise Problem("invalid-request", detail, where="--each", remedy=remedy)
-        interrupt_on_termination()
-        self._choose_sellers()
-        self._prepare()
-        try:
-            self._hand_over(self._place())
-            may_be_off = launch.chain is None or launch.chain.announce()
-        except BaseException:  # the arrays would otherwise outlive this command
-            if any(share.is_bought for share in self._shares.values()):
-                with suppress(Problem):  # the first error is the one to report
-                    launch.link.call(CANCEL, prefix=launch.link.job)
-            raise
-        try:
-            self._sweep.take_over_followers()
-        except (Problem, OSError) as error:  # the job runs, so the user needs its id
-            self._display.print_status(
-                f"the jobs after the resumed one still wait for that: {error}"
-            )
-        launch.orders.arrange_absence(may_be_off)
-        return 0
-
-    def _choose_sellers(self) -> None:
-        bids, self._problems = self._sweep.check_sellers()
-        for bid in bids:
-            seller = self._launch.checker.make_seller(bid).with_timeout(CONNECT_TIMEOUT_SECONDS)
-            with self._drop_on_failure(bid.peer):
-                if not self._launch.checker.get_abilities(bid.peer).runs_arrays:
-                    detail = "its release is too old for --each with --detach"
-                    raise seller.make_problem(f"{detail}; its owner can upgrade")
+        self.by_peer: dict[str, _Share] = {}
+        candidates, self._problems = sweep.place(placer)
+        for candidate in candidates:
+            seller = candidate.seller.with_timeout(CONNECT_TIMEOUT_SECONDS)
+            with self.drop_on_failure(seller.peer):
                 entries = seller.ask(ListQueue(is_own_only=True), QueueListing).entries
                 room = max(0, WAITING_MAX - sum(entry.tally.waiting for entry in entries))
-                self._shares[bid.peer] = _Share(bid, RemoteCommand(seller), room)
-        self._require_room()
+                self.by_peer[seller.peer] = _Share(candidate, RemoteCommand(seller), room)
+        self.require_room()
 
     @contextmanager
-    def _drop_on_failure(self, peer: str) -> Iterator[None]:
+    def drop_on_failure(self, peer: str) -> Iterator[None]:
         try:
             yield
         except FileChanged:
             raise
         except Problem as problem:
             self._problems.append(problem)
-            if share := self._shares.pop(peer, None):
+            if share := self.by_peer.pop(peer, None):
                 share.command.cancel()
 
-    def _require_room(self) -> None:
-        if not self._shares:
+    def require_room(self) -> None:
+        if not self.by_peer:
             raise explain_no_seller(self._problems, self._sweep.program)
         for problem in self._problems:
-            self._display.print_status_once(problem.detail)
-        if (room := sum(share.room for share in self._shares.values())) < len(self._items):
+            self._sweep.job.display.print_status_once(problem.texts.detail)
+        count = len(self._sweep.pending)
+        if (room := sum(share.room for share in self.by_peer.values())) < count:
             detail = f"the partners' queues take {room:,} more of your commands"
-            detail += f", and this job has {len(self._items):,}"
+            detail += f", and this job has {count:,}"
             raise Problem("no-seller", detail, remedy="wait until some have started")
 
-    def _prepare(self) -> None:
-        launch = self._launch
-        sweep = self._sweep
-        launch.packer.prepare([share.bid for share in self._shares.values()])
-        sweep.divide()
-        if unsent := next((item for item in self._items if item.is_local_only), None):
-            detail = f"{unsent.text} is not among the files that are sent"
-            remedy = "--root or --include sends it; see --dry-run"
-            raise Problem("invalid-request", detail, where="--each", remedy=remedy)
-        sweep.announce_hidden_inputs()
-        if launch.chain:
-            launch.chain.prepare(launch.packer.shipment)
-        baseline = launch.packer.shipment.baseline
+
+def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
+    """Returns the exit code. Raises Problem or OSError."""
+    job = sweep.job
+    if not sweep.pending:
+        job.report(done=len(sweep.items), failed=0, closed=True)
+        job.display.print_status("all inputs have succeeded before")
+        sweep.take_over_followers()
+        job.display.note_state(0)
+        job.display.announce_detached(job.link.job)
+        return 0
+    if (count := len(sweep.pending)) > SWEEP_INPUTS_MAX:
+        detail = f"expected at most {SWEEP_INPUTS_MAX:,} inputs with " + flag("--detach")
+        remedy = "give each run several inputs, or leave out " + flag("--detach")
+        raise Problem("invalid-request", detail + f", got {count:,}", where=_EACH, remedy=remedy)
+    interrupt_on_termination()
+    shares = _Shares(sweep, placer)
+    packed = sweep.pack(packer, [share.candidate for share in shares.by_peer.values()], False)
+    if unsent := next((item for item in sweep.pending if item in packed.home_only), None):
+        remedy = flag("--root") + " or " + flag("--include") + " sends it; see " + flag("--dry-run")
+        cause = f"{unsent.text} is not among the files that are sent"
+        raise Problem("invalid-request", cause, where=_EACH, remedy=remedy)
+    packed.announce_hidden_inputs()
+    may_be_off = _Detacher(packed, packer, shares).run()
+    try:
+        sweep.take_over_followers()
+    except (Problem, OSError) as error:  # the job runs, so the user needs its id
+        job.display.print_status(f"the jobs after the resumed one still wait for that: {error}")
+    arrange_absence(job, packed.cargo.parcels, may_be_off)
+    return 0
+
+
+class _Detacher:
+    """Methods raise Problem or OSError."""
+
+    def __init__(self, packed: PackedSweep, packer: Packer, shares: _Shares) -> None:
+        self._packed = packed
+        self._packer = packer
+        self._sweep = packed.sweep
+        self._job = packed.sweep.job
+        self._display = self._job.display
+        self._shipment = packed.cargo.shipment
+        self._parcels = {parcel.candidate.peer: parcel for parcel in packed.cargo.parcels}
+        self._items = packed.sweep.pending
+        self._sellers = shares
+        self._shares = shares.by_peer
+        self._recipes: dict[Item, bytes] = {}
+
+    def run(self) -> bool:
+        """Hand the inputs over. Returns whether this machine may be off."""
+        chain = self._sweep.chain.plan(self._shipment) if self._sweep.chain else None
+        self._save_notes()
+        try:
+            self._hand_over(self._place())
+            return chain is None or chain.announce()
+        except BaseException:  # the arrays would otherwise outlive this command
+            if any(share.is_bought for share in self._shares.values()):
+                with suppress(Problem):  # the first error is the one to report
+                    self._job.link.call(CANCEL, prefix=self._job.link.job)
+            raise
+
+    def _save_notes(self) -> None:
+        job, division = self._job, self._packed.division
+        baseline = self._shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
-            name_topic(launch.options, launch.consent.token),
+            name_topic(job.options, job.consent.token),
             inputs=list(map(self._note_input, self._items)),
-            common=list(sweep.division.common) if sweep.division.hides_inputs else None,
+            common=list(division.common) if division.hides_inputs else None,
             held_sets=dict(baseline.held_sets),
         )
-        baseline.save(launch.packer.shipment.project.history, launch.job)
-        notes.save(launch.packer.shipment.project.history, launch.job)
+        baseline.save(self._shipment.project.history, job.short_id)
+        notes.save(self._shipment.project.history, job.short_id)
 
     def _note_input(self, item: Item) -> NotedInput:
         fingerprint = self._sweep.resume_log.fingerprint(item.text)
@@ -157,7 +176,7 @@ class Detacher:
         return NotedInput(item.number, os.fsencode(item.text), item.key, fingerprint, own)
 
     def _list_own(self, item: Item) -> Collection[Entry]:
-        return self._sweep.division.get_own(item.path).values()
+        return self._packed.get_own(item).values()
 
     def _choose_movable(self) -> set[Item]:
         movable = set()
@@ -173,20 +192,22 @@ class Detacher:
         """Deal the inputs, and open the arrays. If a seller fails, deal again without it."""
         movable = self._choose_movable()
         while True:
-            self._require_room()
+            self._sellers.require_room()
             peers = list(self._shares)
             weights = [self._weigh(share.bid) for share in self._shares.values()]
             places = deal(len(self._items), weights, self._list_room(movable))
             sellers = {item: peers[at] for item, at in zip(self._items, places, strict=True)}
             for peer, share in list(self._shares.items()):
-                with self._drop_on_failure(peer):
+                with self._sellers.drop_on_failure(peer):
                     self._upload(share, [x for x in sellers if sellers[x] == peer or x in movable])
-            for share in self._shares.values():
+            for peer, share in self._shares.items():
                 if not share.is_bought:
                     share.is_bought = True
-                    self._sweep.buy_array(share.command, share.bid, share.common, share.included)
+                    self._packed.buy_array(
+                        share.command, self._parcels[peer], share.common, share.included
+                    )
             for peer, share in list(self._shares.items()):
-                with self._drop_on_failure(peer):
+                with self._sellers.drop_on_failure(peer):
                     await_array(share.command)
             if list(self._shares) == peers:
                 return tuple(self._describe(x, sellers[x], x in movable) for x in self._items)
@@ -207,9 +228,9 @@ class Detacher:
 
     def _upload(self, share: _Share, items: list[Item]) -> None:
         seller = share.command.seller
-        source = self._launch.packer.shipment.open_chunks
-        share.included = self._launch.packer.upload_surroundings(seller)
-        common = self._sweep.division.common.values()
+        source = self._shipment.open_chunks
+        share.included = self._packer.upload_surroundings(self._parcels[seller.peer], seller)
+        common = self._packed.division.common.values()
         share.common = transfer.upload(seller, common, source, self._display)
         own = {entry for item in items for entry in self._list_own(item)}
         files = transfer.upload(seller, own, source, self._display)
@@ -223,18 +244,17 @@ class Detacher:
 
     def _hand_over(self, planned: tuple[SweepInput, ...]) -> None:
         """Give the node the plan, and wait until the sellers have stored every input."""
-        launch = self._launch
-        link = launch.link
+        link = self._job.link
         arrays = tuple(
             SweepArray(peer, x.command.run, tuple({x.common, x.included, *x.own_manifests}))
             for peer, x in self._shares.items()
         )
         plan = SweepPlan(
-            launch.packer.shipment.scope.root,
+            self._shipment.scope.root,
             self._sweep.cores,
             arrays,
             planned,
-            launch.options.may_retry,
+            self._job.options.may_retry,
         )
         shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
         self._sweep.resume_log.note_detached(link.job)
@@ -254,5 +274,5 @@ class Detacher:
             rate = 3_600 * share.bid.rate * self._sweep.cores
             price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
             where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"
-            self._display.print_status(f"job {launch.job} runs {where}, {price}")
-            launch.checker.announce_limits(share.command.seller)
+            self._display.print_status(f"job {self._job.short_id} runs {where}, {price}")
+            announce_limits(self._job, share.candidate)

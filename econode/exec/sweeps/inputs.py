@@ -14,6 +14,7 @@ from econode.exec.sweeps.tables import COLUMN_NUMBER, Row, parse_table, split_na
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.secret_files import to_utf8
+from econode.text.wording import Text, flag
 
 _BRACED = re.compile(r"(?<!\$)\{([^{}]*)\}")
 """Matches a word in braces, but not the shell's own ${word}."""
@@ -30,7 +31,7 @@ _VARIABLES = {
 _SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
 _SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
 """Matches shell options that end with -c, such as `-ec` or `-o pipefail -c`."""
-_QUOTING_HINT = "put a pattern in quotes, as in --each '*.csv'"
+_QUOTING_HINT = "put a pattern in quotes, as in " + flag("--each", "*.csv")
 _NO_COLUMNS: Mapping[str, str] = MappingProxyType({})
 _SIMILARITY_MIN = 0.75
 """The `difflib` ratio from which a word in braces counts as a misspelled column name."""
@@ -51,7 +52,9 @@ def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> 
     Raises Problem.
     """
     if "--" in argv and os.path.isfile(argv[0]) and not os.access(argv[0], os.X_OK):
-        remedy = "give --columns one CSV or TSV file" if has_columns else _QUOTING_HINT
+        remedy = (
+            "give " + flag("--columns") + " one CSV or TSV file" if has_columns else _QUOTING_HINT
+        )
         raise Problem("invalid-request", "the shell has expanded the pattern", remedy=remedy)
     is_file = source == "-" or (os.path.exists(source) and not os.path.isdir(source))
     if has_columns:
@@ -72,7 +75,11 @@ def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> 
         texts = [f"./{path}" if path.startswith("-") else path for path in paths]
     if not texts:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
-        raise Problem("no-input", detail, where="--each")
+        raise Problem("no-input", detail, where=flag("--each"))
+    return make_inputs(texts)
+
+
+def make_inputs(texts: Iterable[str]) -> list[Input]:
     return [Input(text, _NO_COLUMNS) for text in texts]
 
 
@@ -106,7 +113,7 @@ def fill_placeholders(
     return filled, {variables[key]: value for key, value in values.items()}
 
 
-def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) -> list[str]:
+def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) -> list[Text]:
     """Lines that tell the user how the table was read, and which placeholders stay unfilled."""
     if not inputs:
         return []
@@ -116,7 +123,9 @@ def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) 
         fields = split_names(text)
         unfilled = [word for word in words if COLUMN_NUMBER.fullmatch(word) or word in fields]
         return [
-            f"{{{word}}} stays as it is; --columns reads the inputs as a table and fills it"
+            f"{{{word}}} stays as it is; "
+            + flag("--columns")
+            + " reads the inputs as a table and fills it"
             for word in unfilled
         ]
     header = [key for key in columns if not COLUMN_NUMBER.fullmatch(key)]
@@ -137,17 +146,25 @@ def _read_bytes(source: str) -> bytes:
         return sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes()
     except OSError as error:
         detail = f"expected a readable file, got {source!r}: {error.strerror}"
-        raise Problem("no-input", detail, where="--each", remedy="check its permissions") from None
+        raise Problem(
+            "no-input", detail, where=flag("--each"), remedy="check its permissions"
+        ) from None
 
 
 def _make_missing_table_problem(source: str) -> Problem:
-    expected = "expected a CSV or TSV file for --columns"
+    expected = "expected a CSV or TSV file for " + flag("--columns")
     if any(character in source for character in "*?["):
-        remedy = "name one file, or leave out --columns to run the command for each match"
-        return Problem("invalid-request", f"{expected}, got the pattern {source!r}", remedy=remedy)
+        remedy = (
+            "name one file, or leave out "
+            + flag("--columns")
+            + " to run the command for each match"
+        )
+        return Problem("invalid-request", expected + f", got the pattern {source!r}", remedy=remedy)
     found = "is a folder" if os.path.isdir(source) else "does not exist"
-    detail = f"{expected}, got {source!r}, which {found}"
-    return Problem("no-input", detail, where="--each", remedy="name a file, or - to read a pipe")
+    detail = expected + f", got {source!r}, which {found}"
+    return Problem(
+        "no-input", detail, where=flag("--each"), remedy="name a file, or - to read a pipe"
+    )
 
 
 def _list_braced_words(argv: Sequence[str]) -> list[str]:

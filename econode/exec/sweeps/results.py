@@ -11,8 +11,7 @@ from dataclasses import replace
 from functools import partial
 
 from econode.exec import routes
-from econode.exec.display import shorten
-from econode.exec.launch import describe_cost
+from econode.exec.display import describe_cost, shorten
 from econode.exec.link import Link, Seller
 from econode.exec.routes import SHOW
 from econode.exec.run.remote_command import (
@@ -38,6 +37,7 @@ from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Done, Outcome
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.schemas.sweeps import SweepPart, SweepReceipt
+from econode.text.wording import Text, flag
 
 _POLLS_AT_ONCE = 128
 _LOST = Outcome(failure="the partner no longer has it")
@@ -77,7 +77,7 @@ class SweepFetch:
         self.report = Report()
         self.problems: list[Problem] = []
 
-    def run(self) -> str:
+    def run(self) -> Text:
         """Deliver the new results, and list the failed inputs. Returns the job's state in words."""
         with closing(self._resume_log), self._history.lock("fetching"):
             self._failures = load_failures(self._history, self._id)
@@ -93,7 +93,7 @@ class SweepFetch:
                 note_delivered(self._history, self._id)
         return self._summarize(0 if self._baseline.is_delivered else left)
 
-    def _summarize(self, left: int) -> str:
+    def _summarize(self, left: int) -> Text:
         failed = sorted(index for index, failure in self._failures.items() if failure)
         for index in failed:
             text = os.fsdecode(self._notes.inputs[index].text)
@@ -104,10 +104,9 @@ class SweepFetch:
         line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
         if left:
             return f"{line}, {left} still to come, {describe_cost(job)} so far"
-        self._link.display.summary.running = False
-        self._link.display.summary.exit_code = 1 if failed else 0
-        remedy = " (--resume runs only the failed inputs)" if failed else ""
-        return f"{line}{remedy}, {describe_cost(job)}"
+        self._link.display.note_state(1 if failed else 0)
+        remedy = " (" + flag("--resume") + " runs only the failed inputs)" if failed else ""
+        return line + remedy + f", {describe_cost(job)}"
 
     def _fetch_all(self) -> None:
         shown = self._link.call(routes.SWEEP, prefix=self._job.id)

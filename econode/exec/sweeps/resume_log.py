@@ -5,7 +5,7 @@ import os
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 
 from econode.exec.describe.options import Options
 from econode.folders.history import History
@@ -14,20 +14,24 @@ _DETACHED_KEY = b"detached"
 _FETCHED_KEY = b"fetched"
 
 
-@dataclass(eq=False)
+@dataclass(frozen=True, eq=False)
 class Item:
-    """One input. `path` is the file or folder that it names in the project, if any."""
+    """One input. Its `key` identifies it for `--resume`."""
 
     number: int
     text: str
-    columns: Mapping[str, str] = field(default_factory=dict)
-    path: bytes = b""
-    key: bytes = b""
-    """Identifies the input, for `--resume`."""
-    is_local_only: bool = False
-    has_succeeded: bool = False
-    failure: str = "no machine could run it"
-    """The text for the user, if the input ends without having succeeded."""
+    columns: Mapping[str, str]
+    key: bytes
+
+
+def make_items(inputs: Iterable[tuple[str, Mapping[str, str]]]) -> list[Item]:
+    """Number the inputs, each given by its text and its columns."""
+    items = []
+    repeats = Counter[str]()
+    for number, (text, columns) in enumerate(inputs, 1):
+        repeats[text] += 1
+        items.append(Item(number, text, columns, b"%d %b" % (repeats[text], os.fsencode(text))))
+    return items
 
 
 def name_topic(options: Options, token: str) -> str:
@@ -53,15 +57,13 @@ class ResumeLog:
     def clear(self) -> None:
         self._history.forget(self._topic)
 
-    def skip_finished(self, items: Iterable[Item]) -> None:
-        """Give each item its key, and mark those that have succeeded before."""
+    def list_unfinished(self, items: Iterable[Item]) -> list[Item]:
         finished = self._history.read(self._topic)
-        repeats = Counter[str]()
-        for item in items:
-            repeats[item.text] += 1
-            item.key = b"%d %b" % (repeats[item.text], os.fsencode(item.text))
-            if item.key in finished and finished[item.key] == self.fingerprint(item.text):
-                item.has_succeeded = True
+        return [
+            item
+            for item in items
+            if item.key not in finished or finished[item.key] != self.fingerprint(item.text)
+        ]
 
     def note_success(self, key: bytes, text: str | bytes) -> None:
         self._history.put(self._topic, {key: self.fingerprint(text)})

@@ -12,20 +12,23 @@ import msgspec
 
 from econode.exec import transfer
 from econode.exec.link import Seller
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Parcel
+from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.attendance import Attendance, Output, Place
+from econode.exec.sweeps.attendance import Attendance, HomePlace, Output, Place, name_cause
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
 from econode.exec.sweeps.resume_log import Item
-from econode.exec.sweeps.sweep import Sweep, await_array
+from econode.exec.sweeps.sweep import PackedSweep, await_array
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
 from econode.formats.commands.manifest import Entry, count_bytes
-from econode.formats.commands.messages import Done, Outcome
+from econode.formats.commands.messages import Done, Outcome, PhaseKind, Progress
 from econode.formats.commands.queue_messages import Add, Member
 from econode.formats.commands.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
-from econode.formats.commands.system_messages import WAITS_FOR_FILE
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.sweeps import SweepRun
-from node.features.pooling.exec.commands.local_runs import LocalRuns
 
 if TYPE_CHECKING:
     from econode.exec.checks.sampler import Sampler
@@ -45,27 +48,29 @@ class SentFiles:
     unsent: set[bytes]
 
 
+@dataclass(frozen=True)
+class Crew:
+    """The parts of an attended sweep that all its sellers share."""
+
+    packed: PackedSweep
+    packer: Packer
+    attendance: Attendance
+    home: HomePlace
+    sampler: "Sampler | None"
+
+
 class SellerPlace(Place):
-    def __init__(
-        self,
-        sweep: Sweep,
-        attendance: Attendance,
-        local: LocalRuns,
-        bid: CommandBid,
-        files: SentFiles,
-        sampler: "Sampler | None",
-    ) -> None:
-        self._bid = bid
-        self._sampler = sampler
-        self._seller = sweep.launch.checker.make_seller(bid)
-        super().__init__(bid.peer, self._seller.name, 0)
-        self._sweep = sweep
-        self._launch = sweep.launch
-        self._attendance = attendance
-        self._local = local
+    def __init__(self, crew: Crew, parcel: Parcel, files: SentFiles) -> None:
+        self._seller = parcel.candidate.seller
+        super().__init__(self._seller.peer, self._seller.name, 0)
+        self._crew = crew
+        self._parcel = parcel
+        self._packed = crew.packed
+        self._sweep = crew.packed.sweep
+        self._attendance = crew.attendance
         self._files = files
         self._transfers = threading.Semaphore(TRANSFERS_AT_ONCE)
-        self.follow_bid(bid)
+        self.follow_bid(parcel.candidate.bid)
 
     def follow_bid(self, bid: CommandBid) -> None:
         """Set the `slots` by the seller's latest bid."""
@@ -88,16 +93,16 @@ class SellerPlace(Place):
         return replace(self._seller, on_unreachable=give_up)
 
     def _list_own(self, item: Item) -> Collection[Entry]:
-        return self._sweep.division.get_own(item.path).values()
+        return self._packed.get_own(item).values()
 
     def _send_again_if_suspect(self, seller: Seller) -> None:
         if self.duties.is_suspect:  # it may have lost the files
-            self._launch.packer.upload_surroundings(seller)
-            transfer.upload(seller, self._files.common, self._local.open_chunks, None)
+            self._crew.packer.upload_surroundings(self._parcel, seller)
+            transfer.upload(seller, self._files.common, self._crew.home.open_chunks, None)
 
-    def _show_wait(self, phase: str) -> None:
-        if phase.startswith(WAITS_FOR_FILE):
-            self._seller.link.display.show_phase(self.name, phase)
+    def _show_wait(self, progress: Progress) -> None:
+        if progress.read_phase_kind() == PhaseKind.FILE:
+            self._seller.link.display.show_phase(self.name, progress)
 
     def _deliver(
         self, item: Item, command: RemoteCommand, sale: RemoteCommand, output: Output
@@ -108,15 +113,26 @@ class SellerPlace(Place):
         if outcome.exit_code is None:
             command.release()
             if outcome.is_machines_failure and (problem := sale.find_problem()):
-                return msgspec.structs.replace(outcome, failure=str(problem))  # such as the budget
+                return msgspec.structs.replace(
+                    outcome, failure=name_cause(problem)
+                )  # its budget, say
             return outcome
-        if self._sampler is not None and self._sampler.draws(self._bid.peer):
+        sampler = self._crew.sampler
+        if sampler is not None and sampler.draws(self._seller.peer):
             unsent = self._files.unsent
-            checked = self._sampler.check(item, self._bid, unsent, command, outcome, output)
+            checked = sampler.check(item, self._parcel, unsent, command, outcome, output)
             return self._attendance.conclude(*checked)
-        baseline = self._sweep.make_baseline(item, self._files.unsent)
+        baseline = self._packed.make_baseline(item, self._files.unsent)
         with self._transfers, self._attendance.stop_if_undelivered(item):
-            delivery = self._launch.make_delivery(command.seller, baseline, str(item.number))
+            seller = command.seller
+            run = Run(
+                self._sweep.job.short_id,
+                seller.peer,
+                seller.is_trusted(),
+                baseline,
+                str(item.number),
+            )
+            delivery = Delivery(self._parcel.shipment.project, run)
             report = command.fetch(outcome, delivery, None)
         return self._attendance.conclude(report, outcome)
 
@@ -124,10 +140,11 @@ class SellerPlace(Place):
 class ArrayPlace(SellerPlace):
     """A seller with a queue. It gets one array, which ends with this command."""
 
-    def open(self, bid: CommandBid) -> None:
+    def __init__(self, crew: Crew, parcel: Parcel, files: SentFiles) -> None:
         """Buy the array. Raises Problem."""
+        super().__init__(crew, parcel, files)
         self._array = RemoteCommand(self._make_seller())
-        self._sweep.buy_array(self._array, bid, self._files.manifest, self._files.included)
+        self._packed.buy_array(self._array, parcel, files.manifest, files.included)
         try:
             await_array(self._array)
         except Problem:
@@ -138,9 +155,8 @@ class ArrayPlace(SellerPlace):
         self._attendance.spawn(self._keep_sending)
 
     def follow_bid(self, bid: CommandBid) -> None:
-        self.slots = self.slots or self._sweep.count_slots(
-            bid, bid.cores
-        )  # its sale has that width
+        """Its sale keeps the width of the first bid."""
+        self.slots = self.slots or self._sweep.count_slots(bid, bid.cores)
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
@@ -157,8 +173,7 @@ class ArrayPlace(SellerPlace):
             except (Problem, OSError) as error:
                 cause = self._array.find_problem() or error
                 for run in batch:
-                    failed = Outcome(failure=str(cause), has_begun=False)
-                    self._attendance.note_fault(self, run, failed)
+                    self._attendance.note_error(self, run, cause)
             else:
                 self._attendance.note_sent(self, batch)
 
@@ -172,7 +187,7 @@ class ArrayPlace(SellerPlace):
         self._send_again_if_suspect(seller)
         items = [self._attendance.items[run.index] for run in batch]
         own = {entry for item in items for entry in self._list_own(item)}
-        transfer.upload(seller, own, self._local.open_chunks, None)
+        transfer.upload(seller, own, self._crew.home.open_chunks, None)
         _, recipes = transfer.upload_manifests(seller, map(self._list_own, items))
         members = tuple(
             Member(run.id, *self._sweep.encode_command(item), recipe)
@@ -201,7 +216,7 @@ class OldSellerPlace(SellerPlace):
     def follow_bid(self, bid: CommandBid) -> None:
         running = len(self.duties.to_start)
         cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
-        self.slots = max(0 if self._local.slots else 1, self._sweep.count_slots(bid, cores))
+        self.slots = max(0 if self._crew.home.slots else 1, self._sweep.count_slots(bid, cores))
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
@@ -211,16 +226,17 @@ class OldSellerPlace(SellerPlace):
         seller = self._make_seller()
         with self._transfers:
             self._send_again_if_suspect(seller)
-            own = transfer.upload(seller, self._list_own(item), self._local.open_chunks, None)
-        order = self._launch.orders.make_order(
-            seller,
+            own = transfer.upload(seller, self._list_own(item), self._crew.home.open_chunks, None)
+        order = order_parcel(
+            self._sweep.job,
+            self._parcel,
             *self._sweep.fill_command(item),
             manifests=(self._files.manifest, own),
             included=self._files.included,
             is_one_of_many=True,
         )
         command = RemoteCommand(seller, run.id)
-        command.buy(order, self._sweep.cores, self._launch.options)
+        command.buy(order, self._sweep.cores, self._sweep.job.options)
         try:
             return self._deliver(item, command, command, output)
         finally:

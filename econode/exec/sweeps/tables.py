@@ -12,6 +12,7 @@ from typing import NamedTuple
 
 from econode.problem import Problem
 from econode.project.secret_files import to_utf8
+from econode.text.wording import Text, flag
 
 COLUMN_NUMBER = re.compile(r"[1-9][0-9]{0,8}")
 
@@ -33,7 +34,7 @@ _NUMERIC = re.compile(r"[-+$€£(]{0,2}[.,]?\d[\d.,:/'\s-]*(?:[eE][-+]?\d+)?[%�
 """Matches numbers, amounts, dates and times."""
 _NEEDS_QUOTES = re.compile(r'[,"]')
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
-_SAVE_REMEDY = 'save the sheet as "CSV UTF-8", and give that file to --each'
+_SAVE_REMEDY = 'save the sheet as "CSV UTF-8", and give that file to ' + flag("--each")
 
 
 class Layout(NamedTuple):
@@ -101,7 +102,7 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
     if not records:
         found = "only a header" if header else "none"
         detail = f"expected rows of values in {source}, got {found}"
-        raise Problem("no-input", detail, where="--each", remedy="add one row for each input")
+        raise Problem("no-input", detail, where=flag("--each"), remedy="add one row for each input")
     if not declared and delimiter not in text:
         _refuse_other_delimiters(text, source, keys)
     last = records[-1]
@@ -403,5 +404,5 @@ def _quote(value: str) -> str:
     return value
 
 
-def _invalid(detail: str, remedy: str) -> Problem:
+def _invalid(detail: str, remedy: Text) -> Problem:
     return Problem("invalid-request", detail, remedy=remedy)

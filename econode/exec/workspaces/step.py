@@ -1,5 +1,6 @@
 """Runs further commands in a running job. In a workspace, edits go first and results come after."""
 
+import dataclasses
 import os
 import secrets
 import signal
@@ -14,7 +15,7 @@ from msgspec.structs import replace
 from econode.exec import transfer
 from econode.exec.deliver.reporter import Reporter, choose_exit_code
 from econode.exec.display import Display, shorten
-from econode.exec.link import Seller
+from econode.exec.link import Seller, SellerFailed
 from econode.exec.path_names import PathNames
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.folders.chunking import cut_bytes
@@ -22,7 +23,7 @@ from econode.folders.placing import Report
 from econode.folders.project import FileChanged
 from econode.folders.workspace_files import Edits, WorkspaceFiles
 from econode.formats.commands import manifest, messages
-from econode.formats.commands.messages import ENCLOSED_BYTES_MAX, Done
+from econode.formats.commands.messages import ENCLOSED_BYTES_MAX, Done, RefusalCause
 from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress
 from econode.pool.termination import start_thread
 from econode.problem import Problem
@@ -79,14 +80,15 @@ class Step:
             if options.read_input is not None:
                 start_thread(self._feed, options.read_input)
             progress = self._follow(progress)
-        except Problem as problem:
-            if problem.detail.endswith(("has ended", "without a step")):
-                problem.remedy = f"its files wait for: econode job fetch {self._job}"
-            raise
+        except SellerFailed as refusal:
+            if refusal.cause != RefusalCause.HAS_ENDED:
+                raise
+            remedy = f"its files wait for: econode job fetch {self._job}"
+            raise refusal.reword(remedy=remedy) from None
         finally:
             self._is_over.set()
         assert progress.exit_code is not None
-        self._display.summary.exit_code = progress.exit_code
+        self._display.note_state(progress.exit_code)
         if self._files is not None:
             self._finish(self._files, progress)
         return choose_exit_code(progress.exit_code, self._report)
@@ -133,7 +135,8 @@ class Step:
         replaced = files.commit(edits)
         self._turn, self._known = files.read_position()
         paths = {held.entry.path for held in replaced}
-        self._report.held = [x for x in self._report.held if x.entry.path not in paths] + replaced
+        still_held = [held for held in self._report.held if held.entry.path not in paths]
+        self._report = dataclasses.replace(self._report, held=still_held + replaced)
         names = PathNames(os.fsencode(files.project.folder), files.find_working_folder())
         if replaced:
             self._display.print_status(
@@ -144,12 +147,9 @@ class Step:
         return progress
 
     def _name_withheld(self, edits: Edits, names: PathNames) -> None:
-        self._display.summary.stayed_home = {
-            os.fsdecode(path): why.name.lower().replace("_", "-")
-            for path, why in sorted(edits.scan.left.items())
-        }
+        self._display.note_stayed_home(edits.scan.left)
         if named := {x: why.value for x, why in edits.withheld.items() if why not in _UNNAMED}:
-            self._display.print_status(f"staying here: {names.summarize_reasons(named)}")
+            self._display.print_status("staying here: " + names.summarize_reasons(named))
 
     def _upload(self, files: WorkspaceFiles, edits: Edits) -> tuple[bytes, list[bytes]]:
         """The recipe of the edits, and all their chunks if those can go with the request."""
@@ -193,7 +193,7 @@ class Step:
             if files.read_position()[0] != self._turn or progress.changes is None:
                 progress = StepProgress(True, changes=self._command.find_changes(None))
             self._deliver(files, progress)
-        self._display.summary.folder = files.project.folder
+        self._display.note_folder(files.project.folder)
         if self._report != Report():
             reporter = Reporter(
                 self._display, files.project, self._job, files.find_working_folder()
@@ -214,7 +214,7 @@ class Step:
 
 def run_attended(step: Step, options: StepOptions, display: Display, job: str) -> int:
     """Run a step on this process's own streams. Its signals, and its end, reach the step."""
-    display.forward_signal = step.send_signal
+    display.forward_signals(step.send_signal)
     has_started = threading.Event()
     interrupts = 0
 

@@ -6,8 +6,10 @@ run (`protocols.calls`), whose input is an `Order` and whose output is an `Outco
 """
 
 import hashlib
+import re
 import struct
 from collections.abc import Iterator
+from enum import StrEnum
 from typing import Annotated, Any, Literal
 
 import msgspec
@@ -297,6 +299,19 @@ class Poll(msgspec.Struct, frozen=True, tag="poll"):
     wants_chunks: bool = False
 
 
+class PhaseKind(StrEnum):
+    """The phases that a buyer shows only while they last."""
+
+    PREPARATION = "preparation"
+    FILE = "file"
+    """The command waits for a file of its buyer's system."""
+
+
+_OLD_PREPARATION = re.compile(
+    r"it starts|it writes the folder|it puts the environment together|installing .* downloaded"
+)
+
+
 class Progress(msgspec.Struct, frozen=True, tag="progress"):
     """Whole records of the log. `phase` says what the command waits for, and is empty while it
     runs. `outcome` comes with the log's last records. All `is_withheld` while time is unpaid."""
@@ -310,6 +325,13 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     revision: _Count = 0
     chunks: _Chunks = []
     """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
+    phase_kind: _Text = ""
+    """A `PhaseKind`, or empty. Revision 6."""
+
+    def read_phase_kind(self) -> str:
+        if SellerAbilities.from_revision(self.revision).names_phases:
+            return self.phase_kind
+        return PhaseKind.PREPARATION if _OLD_PREPARATION.fullmatch(self.phase) else ""
 
     @property
     def is_waiting(self) -> bool:
@@ -398,8 +420,26 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     """The most that it could store for this buyer. From revision 6 on."""
 
 
+class RefusalCause(StrEnum):
+    """The refusals on which a buyer acts."""
+
+    NO_PROGRAM = "no-program"
+    HAS_ENDED = "has-ended"
+
+
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
     detail: _Text
+    cause: _Text = ""
+    """A `RefusalCause`, or empty. Revision 6."""
+
+    def read_cause(self) -> str:
+        """The cause, also from the words of an older seller."""
+        if self.cause:
+            return self.cause
+        if self.detail.startswith("the seller has no program "):
+            return RefusalCause.NO_PROGRAM
+        has_ended = self.detail.endswith(("has ended", "without a step"))
+        return RefusalCause.HAS_ENDED if has_ended else ""
 
 
 Request = (

@@ -16,8 +16,6 @@ SYSTEM_PARTS_MAX = 200
 READS_AT_ONCE = 4_096
 LISTINGS_FOLDER = b".system"
 """The folder of the listings in the manifest of included files."""
-WAITS_FOR_FILE = "it waits for a file from your machine"
-"""Begins the phase of such a run."""
 
 _Path = Annotated[bytes, msgspec.Meta(max_length=4_095)]
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]

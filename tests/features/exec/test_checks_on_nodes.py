@@ -10,6 +10,7 @@ import pytest
 from devnet.bench.jobs.night import Night
 from devnet.bench.jobs.sites import Loopback
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.exec.test_interfaces_on_nodes import call, connect_agent
 from tests.features.exec.test_on_nodes import User
 from tests.system.network import ROOT
 from tests.waiting import wait_until
@@ -104,6 +105,19 @@ def test_a_token_blames_nobody_and_never_uses_this_machine(user):
     assert (check["verdict"], check["blamed"], user.read_loss("liar")) == ("outvoted", [], 0)
     _, check, text = user.check(LIE, *user.name("one", "one"), code=125)
     assert "never checks for a token" in text
+
+
+async def test_an_agent_blames_nobody_and_stays_with_the_owners_partners(user):
+    def connect(*sellers):
+        named = (word for x in sellers for word in ("--partner", user.lab.peer_ids[x]))
+        return connect_agent(user, "--folder", str(user.folder), *named)
+
+    async with connect("liar") as agent:
+        assert "has not run" in await call(agent, "run_command", command=LIE, check=True)
+    async with connect("liar", "one", "two") as agent:
+        done = await call(agent, "run_command", command=LIE, check=True, each=list("abcdef"))
+        assert (done["check"][:9], done["output"]) == ("outvoted:", "sum 41\n" * 6)
+    assert user.read_loss("liar") == 0
 
 
 def test_a_liar_is_outvoted_and_blamed(user):

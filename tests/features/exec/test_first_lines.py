@@ -4,12 +4,15 @@ import os
 import pty
 import subprocess
 import sys
+from types import SimpleNamespace
 
 import pytest
 
-from econode.environments.program_packages import add_home_versions, suggest_option
+from econode.environments.program_packages import suggest_option
+from econode.exec.describe.options import Options
 from econode.exec.place import toolchains
-from econode.exec.run.single_command import _describe_terms
+from econode.exec.place.refusals import explain_lack
+from econode.exec.run.announcement import _describe_terms
 from econode.folders.consent import Consent
 from econode.schemas.commands import CommandBid
 from tests.features.exec.installed_projects import write_files
@@ -34,7 +37,7 @@ display.ask("Send it?")"""
 )
 def test_the_first_line_names_no_core_that_another_job_has_reserved(free, wait_s, expected):
     bid = CommandBid("peer", None, "", cores=4, free_cores=free, wait_s=wait_s)
-    assert _describe_terms(bid, 4, borrows=True).startswith(expected)
+    assert str(_describe_terms(bid, 4, borrows=True)).startswith(expected)
 
 
 def test_the_progress_is_erased_before_a_question():
@@ -71,10 +74,9 @@ def test_advice_has_homes_version_and_never_the_sellers(
     advice = f"{options} brings it from conda-forge (you have {version}"
     trip = Trip(tmp_path)
     trip.send()
-    assert advice in "".join(trip.notices.explain_failure(f"sh: {program}: not found".encode()))
-    sellers = suggest_option(program)
-    assert "=" not in sellers
-    assert advice in add_home_versions(f"bob: no program; {sellers}", program, ".")
+    assert advice in trip.explain(f"sh: {program}: not found".encode())
+    assert "=" not in str(suggest_option(program))
+    assert advice in str(explain_lack(program, program))
 
 
 def test_an_offered_compiler_has_homes_version(tmp_path, programs, monkeypatch):
@@ -83,6 +85,8 @@ def test_an_offered_compiler_has_homes_version(tmp_path, programs, monkeypatch):
     screen = Screen()
     screen.answer = "y"
     consent = Consent(bytes(tmp_path))
-    specs = toolchains.offer_toolchain(compiler, "cc", "bob", None, consent, screen, False)
+    job = SimpleNamespace(options=Options(argv=["cc"]), consent=consent, display=screen)
+    bob = SimpleNamespace(seller=SimpleNamespace(name="bob"), target=None)
+    specs = toolchains.offer_toolchain(job, compiler, "cc", bob)
     assert specs == ["c-compiler", "gcc=12.2.0"]
     assert "gcc 12.2.0, as at home" in screen.read()

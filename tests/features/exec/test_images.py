@@ -8,14 +8,17 @@ import shutil
 import subprocess
 import tarfile
 from contextlib import closing
+from types import SimpleNamespace
 
 import pytest
 import zstandard
 
 from econode.exec.describe.docker_line import refuse_docker_run
+from econode.exec.describe.image_source import JobImage
 from econode.exec.describe.options import Options
-from econode.exec.pack.environment import Environment
-from econode.exec.pack.image import ImagePacker
+from econode.exec.pack.image import pack_image, settle_image
+from econode.exec.place.candidates import Candidate
+from econode.exec.place.vetting import vet_room
 from econode.folders.consent import Consent
 from econode.folders.scanning import scan_project
 from econode.folders.scope import Extra, ExtraKind, Scope
@@ -24,6 +27,7 @@ from econode.formats.commands.messages import Done
 from econode.images import unpacking
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
+from econode.project.target import Target
 from tests.containers.images import (
     ARCHITECTURE,
     link,
@@ -46,16 +50,18 @@ def hard(target):
 
 
 def open_packer(image, screen, **changes):
-    screen.print_status_once = screen.print_status
-    usual = {"argv": ["sh"], "on": None, "cores": None, "memory_bytes": 0, "variables": {}}
-    usual |= {"budget": None, "paths": [], "is_detached": False, "is_confirmed": False}
-    return closing(ImagePacker(Options(image=str(image), **usual | changes), screen))
+    return closing(JobImage(Options(image=str(image), **{"argv": ["sh"]} | changes), screen))
 
 
 def pack(image, screen=None, machine="", revision=5, **options):
-    with open_packer(image, screen or Screen(), **options) as packer:
-        packer.add_to(environment := Environment(b"", b""), machine, None, Done(revision=revision))
-    return environment
+    screen = screen or Screen()
+    seller = Candidate(None, None, "sh", Done(revision=revision), Target(machine), None, False)
+    with open_packer(image, screen, **options) as opened:
+        return pack_image(opened._options, screen, opened, seller)
+
+
+def name_extra(image):
+    return Extra(ExtraKind.IMAGE, os.fsencode(image.source.name))
 
 
 def read_files(environment):
@@ -212,7 +218,7 @@ def test_an_image_in_the_project_does_not_go_with_it(tmp_path, name):
     write_layout(trip.home / "image", BASE)
     shell(trip.home, "tar -C image -cf image.tar .")
     with open_packer(trip.home / name, Screen()) as packer:
-        scope = Scope(bytes(trip.home), bytes(trip.home), frozenset([packer.extra]))
+        scope = Scope(bytes(trip.home), bytes(trip.home), frozenset([name_extra(packer)]))
     scan = scan_project(trip.open_project(scope.root), scope)
     tops = {path.split(b"/")[0].decode() for path in scan.entries}
     assert tops == {"a.txt"}
@@ -227,8 +233,9 @@ def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
         (screen := Screen()).answer = answer
         (consent := Consent(bytes(tmp_path / "project"))).token = token
         with open_packer(image, screen) as packer:
-            packer.settle(consent, {seller: seller}, "")
-            assert packer.extra in consent.find_scope([seller]).extras
+            job = SimpleNamespace(options=packer._options, consent=consent, display=screen)
+            settle_image(job, packer, {seller: seller}, "")
+            assert name_extra(packer) in consent.find_scope([seller]).extras
         return len(screen.questions)
 
     assert settle(one, "bob", "y", token="t") == 1
@@ -389,10 +396,11 @@ def test_tini_is_told_that_it_is_not_the_first_process(tmp_path, program, value)
 def test_an_image_that_cannot_fit_is_refused_before_it_is_read(tmp_path):
     image = write_layout(tmp_path, make_layer(("a", os.urandom(10_000))))
     with open_packer(image, screen := Screen()) as packer:
-        packer.check_room(Done(room_bytes=9_000))  # only what the run reads must fit
-        packer.check_room(Done(room_bytes=20_000, fuse_obstacle="no device"))
-        with pytest.raises(Problem, match=r"it has room for 9\.0 kB"):
-            packer.check_room(Done(room_bytes=9_000, fuse_obstacle="no device"))
+        options, size = packer._options, packer.source.least_bytes
+    assert not vet_room(options, Done(room_bytes=9_000), size)  # only what the run reads must fit
+    assert not vet_room(options, Done(room_bytes=20_000, fuse_obstacle="no device"), size)
+    objection = vet_room(options, Done(room_bytes=9_000, fuse_obstacle="no device"), size)
+    assert "it has room for 9.0 kB" in objection.reason
     assert "reading" not in screen.read()
 
 

@@ -10,10 +10,12 @@ import pytest
 
 from econode import commands
 from econode.exec import routes
-from econode.exec.describe.interfaces import Door, rename_options
+from econode.exec.describe.interfaces import word_text
+from econode.exec.describe.option import Interface
 from econode.formats.commands.manifest import split_keys
 from econode.formats.commands.messages import LOG_HEAD
 from econode.gateways.mcp_command_results import KEPT_CHARS_MAX, Transcript
+from econode.text.wording import flag
 from node.features.pooling.exec.http.archives import UploadedFolder
 from node.features.pooling.exec.http.outputs import decode_log
 from node.problem import Problem
@@ -89,19 +91,26 @@ def test_a_sparse_file_names_its_remedy(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("text", "door", "renamed"),
+    ("text", "interface", "worded"),
     [
-        ("--with make brings it", Door.PYTHON, "tools=['make'] brings it"),
-        ("--with make brings it", Door.HTTP, '"tools": ["make"] brings it'),
-        ("--include 'a b' --root ..", Door.PYTHON, "include=['a b'] root='..'"),
-        ("--include data sends it", Door.MCP, "the owner's `econode exec --include data` sends it"),
-        ("lower --time", Door.HTTP, "lower `time_limit_s`"),
-        ("--yes agrees; --on names one", Door.PYTHON, "yes=True agrees; `on` names one"),
-        ("`econode peers --grant x --gpus`", Door.PYTHON, "`econode peers --grant x --gpus`"),
+        (flag("--with", "make", "go") + " brings", "Python", "tools=['make', 'go'] brings"),
+        (flag("--with", "make", "go"), "command line", "--with make --with go"),
+        (flag("--with", "make"), "HTTP", '"tools": ["make"]'),
+        (
+            flag("--include", "a b") + " " + flag("--root", ".."),
+            "Python",
+            "include=['a b'] root='..'",
+        ),
+        (flag("--include", "a b"), "MCP", "the owner's `econode exec --include 'a b'`"),
+        ("lower " + flag("--time"), "HTTP", "lower `time_limit_s`"),
+        (flag("--gpus", 0) + " declines", "MCP", '"gpus": 0 declines'),
+        (flag("--no-system") + ", " + flag("--yes"), "Python", "system=False, yes=True"),
+        (flag("--env", "A=VALUE"), "Python", "env={'A': 'VALUE'}"),
+        ("the file --yes " + flag("--on"), "Python", "the file --yes `on`"),
     ],
 )
-def test_a_message_uses_the_names_of_its_door(text, door, renamed):
-    assert rename_options(text, door) == renamed
+def test_a_message_names_options_as_its_interface_does(text, interface, worded):
+    assert word_text(Interface(interface), text) == worded
 
 
 def test_a_cut_or_compressed_archive_is_refused(archive):

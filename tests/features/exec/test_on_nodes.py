@@ -139,12 +139,12 @@ import sys
 from node import cli
 from econode.exec.link import Link, messages
 from econode.exec.place.auction import Auction
-send, list_bids = Link.send, Auction.list_bids
+send, rank = Link.send, Auction.rank
 def name_request(link, seller, data, terms=b""):
     print("order" if terms else messages.decode(data, dict)["type"])
     return send(link, seller, data, terms)
 Link.send = name_request
-Auction.list_bids = lambda auction: print("bids") or list_bids(auction)
+Auction.rank = lambda *arguments: print("bids") or rank(*arguments)
 cli.main()
 """
 

@@ -112,7 +112,7 @@ def test_no_summary_of_paths_grows_with_their_number():
         names.summarize_reasons(reasons),
         names.list_includes(paths),
     ):
-        assert text.endswith(" and 492 more")
+        assert str(text).endswith(" and 492 more")
 
 
 @pytest.mark.parametrize(("own", "expected"), [(0, 125), (3, 3)])

@@ -8,8 +8,7 @@ import zipfile
 import pytest
 
 from econode.errors import Error
-from econode.exec.pack.dependencies import add_caches
-from econode.exec.pack.environment import Environment
+from econode.exec.pack.dependencies import pack_caches
 from econode.machine.package_index import find_uv
 from econode.project.wheelhouse import make_wheels
 from tests.features.exec.installed_projects import write_files
@@ -78,8 +77,7 @@ def install(folder, name, files, **more):
 
 def pack_wheels(trip, **options):
     trip.send(**options)
-    environment = Environment(b"", b"")
-    add_caches(environment, trip.job.shipment.scope)
+    environment = pack_caches(trip.job.shipment.scope)
     assert ("PIP_NO_INDEX" in environment.variables) == bool(environment.locations)
     return [os.path.basename(path).decode() for path in environment.locations]
 

@@ -7,7 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from econode.exec.pack.environment import Environment, EnvironmentPacker
+from econode.exec.describe.options import Options
+from econode.exec.pack.environment import _pack_site
 from econode.exec.pack.includes import read_time_zone
 from econode.folders.baseline import note_abandoned, note_unfetched
 from econode.folders.scanning import scan_project
@@ -141,7 +142,7 @@ def test_a_failure_is_explained_by_what_stayed(tmp_path):
     output = (
         b"no '../top.csv', '../../my set.csv', data/b.csv, ../../set/id_rsa, a.csv, /usr, b.csv"
     )
-    (line,) = trip.notices.explain_failure(output)
+    (line,) = trip.explain(output).splitlines()
     for part in ("(--root .. sends", "set.csv' sends", "(--include data sends", "id_rsa (it may"):
         assert part in line
     assert line.count("(") == 4
@@ -292,9 +293,8 @@ def test_the_question_comes_before_any_large_file_is_read(tmp_path, monkeypatch)
 
 def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key(tmp_path):
     def pack(*files):
-        environment = Environment(b"", b"")
-        packer = EnvironmentPacker(SimpleNamespace(variables={}, tools=()), screen)
-        packer._add_files(environment, str(tmp_path), list(files))
+        job = SimpleNamespace(options=Options(argv=[]), display=screen)
+        environment = _pack_site(job, str(tmp_path), list(files))
         return [os.path.basename(path).decode() for path in environment.locations]
 
     screen = SimpleNamespace(print_status_once=print)

@@ -6,7 +6,6 @@ import sys
 import time
 from collections import Counter, defaultdict
 from contextlib import closing
-from functools import partial
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
 
@@ -14,7 +13,9 @@ import msgspec
 import pytest
 
 from devnet.sim.queues import sweeps as simulation
-from econode.exec.pack.packer import ProjectPacker
+from econode.exec.describe.options import Options
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Cargo
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent
@@ -263,11 +264,11 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
     with closing(Project(str(folder))) as project:
         project.history.put("sellers", {b"agreed": b"", b"less": b""})
         shipment = pack(project, consent.make_scope([hidden]), None)
-        packer = SimpleNamespace(shipment=shipment, _consent=consent, environments={})
-        packer._may_get_files = partial(ProjectPacker._may_get_files, packer)
-        system = SimpleNamespace(is_agreed=lambda _: False, uses={})
-        packer._checker = SimpleNamespace(system=system)
+        placer = SimpleNamespace(system=SimpleNamespace(is_agreed=lambda _: False, is_likely=bool))
         for is_typed, expected in ((None, ["agreed"]), (True, [])):
-            packer._options = SimpleNamespace(system=is_typed)
+            job = SimpleNamespace(
+                options=Options(argv=[], system=is_typed), consent=consent, display=None
+            )
+            packer = Packer(job, placer)
             peers = "agreed", "new", "less"
-            assert [x for x in peers if ProjectPacker.may_join(packer, x)] == expected
+            assert [x for x in peers if packer.may_join(Cargo(shipment, []), x)] == expected

@@ -142,7 +142,7 @@ def test_the_suffix_tsv_keeps_commas_in_values(read):
 def test_hints(read, data, command, has_columns, expected):
     inputs = read(data, command, has_columns=has_columns)
     hints = list_hints(command.split("|"), inputs, has_columns)
-    assert all(part in hint for part, hint in zip(expected, hints, strict=True))
+    assert all(part in str(hint) for part, hint in zip(expected, hints, strict=True))
 
 
 @pytest.mark.parametrize("word", ["{1}", '"{v}"', "'{v}'", '"$(printf %s {1})"', "{it's}"])

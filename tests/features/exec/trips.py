@@ -14,8 +14,8 @@ import pytest
 from econode.exec.deliver.failure_hints import FailureHints
 from econode.exec.deliver.reporter import Reporter
 from econode.exec.describe.proposals import propose_named
+from econode.exec.display import Display
 from econode.exec.pack.question import Question
-from econode.exec.summary import Summary
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import GitView, load_baseline
 from econode.folders.consent import Consent, note_sellers
@@ -59,16 +59,16 @@ def read_tree(folder):
     return dict(read(folder, "")) if folder.is_dir() else {}
 
 
-class Screen:
+class Screen(Display):
     """Stands for the terminal. With an `answer` of None there is none."""
 
     def __init__(self):
+        super().__init__(print)
         self.lines, self.questions, self.answer = [], [], None
-        self.summary = Summary()
         self.problems = []
         self.progress = []
         self.note_problem = self.problems.append
-        self.print_status = self.lines.append
+        self.print_status = self.print_status_once = lambda text: self.lines.append(str(text))
 
     def can_ask(self):
         return self.answer is not None
@@ -141,8 +141,10 @@ class Trip:
         history = self.project.history
         is_first = note_sellers(history, [seller])
         self.notices = FailureHints(shipment, consent, self.argv)
-        self.screen.lines += self.notices.list_lapsed()
-        self.screen.lines += self.notices.list_before_run(consent.read_answers([seller]), is_first)
+        self.screen.lines += map(str, self.notices.list_lapsed())
+        self.screen.lines += map(
+            str, self.notices.list_before_run(consent.read_answers([seller]), is_first)
+        )
         keys = list_keys(shipment.entries.values())
         keys = list(compress(keys, self.store.flag_lacking(keys)))
         chunks = shipment.open_chunks(shipment.entries.values()).read(keys)
@@ -191,8 +193,11 @@ class Trip:
         working_folder = self.job.shipment.scope.working_folder
         reporter = Reporter(self.screen, self.project, self.job.id, working_folder)
         self.screen.print_status(reporter.describe_changes(report))
-        reporter.finish(report, may_ask=True)
-        return report
+        return reporter.finish(report, may_ask=True)
+
+    def explain(self, output, *arguments):
+        """The hints after a failure with this output."""
+        return "\n".join(map(str, self.notices.explain_failure(output, *arguments)))
 
     def fetch(self, script="", is_over=True, is_trusted=False):
         return self.tell(self.deliver(self.collect(script, is_over), is_trusted))

@@ -3,7 +3,7 @@
 import pytest
 import trio
 
-from econode.exec.launch import describe_cost
+from econode.exec.display import describe_cost
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobCommand, JobOrder, JobReport
 from node.commands.short_status import list_jobs

@@ -11,7 +11,7 @@ from crdt.reputation import PPM
 from devnet.sim.queues import liars
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.place.award import Demand, Offer, compute_score
-from econode.exec.sweeps.detached import Detacher
+from econode.exec.sweeps.detached import _Detacher
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import Tally
 from identity.schema import U63_MAX
@@ -114,7 +114,7 @@ def test_a_detached_sweep_is_dealt_by_reports(witnesses, counts):
 def test_inputs_that_cannot_move_avoid_a_bad_record_if_others_have_room(room, rooms):
     losses = {9: judge({ANN: WRONG, BOB: WRONG}, FIVE).loss_ppm / PPM, room: 0}
     shares = {x: SimpleNamespace(room=x, bid=SimpleNamespace(loss=losses[x])) for x in losses}
-    assert Detacher._list_room(SimpleNamespace(_shares=shares, _items="ab"), set()) == rooms
+    assert _Detacher._list_room(SimpleNamespace(_shares=shares, _items="ab"), set()) == rooms
 
 
 def test_waiting_inputs_leave_a_distrusted_seller_and_return_if_no_other_is_left():

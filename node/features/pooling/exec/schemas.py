@@ -3,16 +3,16 @@
 `econode.schemas.commands` has those that the Python client uses, too.
 """
 
-from typing import Annotated, Literal
+from collections.abc import Iterator
+from typing import Annotated, Any, Literal, cast
 
-from msgspec import Meta, field
+from msgspec import Meta, Struct, defstruct, field
 
+from econode.exec.describe.forms import VariableName, Word
+from econode.exec.describe.interfaces import describe_option, list_offered
+from econode.exec.describe.option import Interface
 from econode.formats.commands.steps import IDLE_SECONDS_MAX
-from econode.schemas.commands import ON_CHARS_MAX
 from node.schemas.answer import Answer
-
-_Word = Annotated[str, Meta(pattern=r"^[^\x00]*$", max_length=100_000)]
-_Variable = Annotated[str, Meta(pattern=r"^[^\x00=]+$", max_length=1_000)]
 
 
 class UploadedArchive(Answer, frozen=True):
@@ -22,34 +22,47 @@ class UploadedArchive(Answer, frozen=True):
     size_bytes: Annotated[int, Meta(ge=0, le=1 << 50)]
 
 
-class CommandOrder(Answer, frozen=True, forbid_unknown_fields=True):
-    """A command, to be run in a folder with the content of `archive`, and the texts of `files`.
+class UploadedCommand(Struct, frozen=True):
+    """The fields that only HTTP has. `CommandOrder` adds the options."""
 
-    Nothing is filtered: the seller can read all of it. `tools` are packages of conda-forge, such as
-    `python=3.12` and `numpy`. Commands of one token and `project` share a `~/.cache` at a seller.
-    The other fields mean the same as the options of `econode exec`.
-
-    With `workspace_idle_s` instead of `argv`, the job is a workspace. It runs steps, and ends after
-    so many seconds without one.
-    """
-
-    argv: Annotated[tuple[_Word, ...], Meta(max_length=10_000)] = ()
+    argv: Annotated[tuple[Word, ...], Meta(max_length=10_000)] = ()
     archive: UploadedArchive | None = None
     files: dict[str, str] = field(default_factory=dict)
-    env: dict[_Variable, _Word] = field(default_factory=dict)
-    tools: Annotated[tuple[Annotated[str, Meta(max_length=200)], ...], Meta(max_length=100)] = ()
     project: Annotated[str, Meta(pattern="^[A-Za-z0-9_-]+$", max_length=64)] = "project"
-    on: Annotated[str, Meta(min_length=1, max_length=ON_CHARS_MAX)] | None = None
-    cores: Annotated[int, Meta(ge=1, le=512)] | None = None
-    memory_bytes: Annotated[int, Meta(ge=16 << 20, le=1 << 50)] | None = None
-    gpus: Annotated[int, Meta(ge=0, le=64)] = 0
-    time_limit_s: Annotated[int, Meta(ge=1, le=31_536_000)] | None = None
-    budget: Annotated[int, Meta(ge=0, le=1 << 50)] | None = None
     workspace_idle_s: Annotated[int, Meta(ge=1, le=IDLE_SECONDS_MAX)] | None = None
 
     def __post_init__(self) -> None:
         if bool(self.argv) == (self.workspace_idle_s is not None):
             raise ValueError("expected either `argv` or `workspace_idle_s`")
+
+
+def _list_option_fields() -> Iterator[tuple[str, Any, Any]]:
+    for option, (name, form, default) in list_offered(Interface.HTTP).items():
+        type_ = form.annotate(description=describe_option(Interface.HTTP, option))
+        yield name, type_ | None if default is None else type_, default
+
+
+_ORDER_DOC = """\
+A command, to be run in a folder with the content of `archive`, and the texts of `files`.
+
+Nothing is filtered: the seller can read all of it. `tools` are packages of conda-forge, such as
+`python=3.12` and `numpy`. Commands of one token and `project` share a `~/.cache` at a seller.
+
+With `workspace_idle_s` instead of `argv`, the job is a workspace. It runs steps, and ends after
+so many seconds without one.
+"""
+CommandOrder = cast(
+    type[UploadedCommand],
+    defstruct(
+        "CommandOrder",
+        _list_option_fields(),
+        bases=(UploadedCommand, Answer),
+        module=__name__,
+        namespace={"__doc__": _ORDER_DOC},
+        frozen=True,
+        forbid_unknown_fields=True,
+    ),
+)
 
 
 class StepOrder(Answer, frozen=True, forbid_unknown_fields=True):
@@ -60,8 +73,8 @@ class StepOrder(Answer, frozen=True, forbid_unknown_fields=True):
     order has `overwrite`.
     """
 
-    argv: Annotated[tuple[_Word, ...], Meta(min_length=1, max_length=10_000)]
-    env: dict[_Variable, _Word] = field(default_factory=dict)
+    argv: Annotated[tuple[Word, ...], Meta(min_length=1, max_length=10_000)]
+    env: dict[VariableName, Word] = field(default_factory=dict)
     input: Annotated[str, Meta(max_length=16_000)] = ""
     archive: UploadedArchive | None = None
     files: dict[str, str] = field(default_factory=dict)

@@ -19,6 +19,7 @@ from econode.formats.commands.messages import (
     STDERR,
     Input,
     Outcome,
+    PhaseKind,
     split_log,
 )
 from econode.formats.commands.states import NEXT_STATES, RunState
@@ -85,6 +86,7 @@ class HostedRun:
         self.collecting = trio.Lock()
         self.news = trio.Event()
         self.phase = ""
+        self.phase_kind = ""
         """The present step of its preparation."""
         self._log = self.folder / "log"
         self._input = self.folder / "input"
@@ -146,7 +148,7 @@ class HostedRun:
         assert state in NEXT_STATES[self.state], (self.state, state)
         self.record.state = state
         self.save()
-        self.set_phase("it starts" if state is RunState.PREPARING else "")
+        self.set_phase("it starts" if state is RunState.PREPARING else "", PhaseKind.PREPARATION)
         is_quiet = state in _QUIET_STATES or not self.record.starts  # an array has thousands
         logger.log(
             logging.DEBUG if is_quiet else logging.INFO,
@@ -182,8 +184,9 @@ class HostedRun:
     def delete_record(self) -> None:
         self._store.put(("run", self.buyer, self.id), None)
 
-    def set_phase(self, phase: str) -> None:
+    def set_phase(self, phase: str, kind: PhaseKind | None = None) -> None:
         self.phase = phase
+        self.phase_kind = kind or ""
         self.notify_change()
 
     def warn(self, text: str) -> None:

@@ -5,9 +5,10 @@ from typing import TypeVar
 
 import trio
 
-from econode.exec.link import decode_response
+from econode.exec.link import SellerFailed, decode_response
 from econode.formats.commands import messages
 from econode.text.peer_names import format_peer_name
+from econode.text.wording import Text
 from identity.keys import parse_peer_id
 from node.features.calls.calls.market import replace_unprintable
 from node.features.pooling.exec.buyer.purchases import CommandPurchases
@@ -50,6 +51,8 @@ class AskedSeller:
                     raise
             await trio.sleep(_RETRY_SECONDS)
 
-    def make_problem(self, detail: str) -> Problem:
-        name = format_peer_name(self.peer, None)
-        return Problem("seller-failed", f"{name}: {replace_unprintable(detail)}", status=502)
+    def make_problem(self, reason: Text, remedy: Text = "", cause: str = "") -> SellerFailed:
+        """A plain `reason` may be the seller's own."""
+        if isinstance(reason, str):
+            reason = replace_unprintable(reason)
+        return SellerFailed(format_peer_name(self.peer, None), reason, remedy, cause, status=502)

@@ -1,7 +1,7 @@
 """The buyer's node's part of `--after`: it lets a follower start when its predecessors are done.
 
 A follower is bought at once, and waits at its sellers. If it and all its predecessors lie at one
-seller, that seller starts it (`following`). Otherwise this service collects their changes, checks
+seller, that seller starts it (`followers`). Otherwise this service collects their changes, checks
 that each may travel, and sends them to the follower's sellers.
 
 Invariants:

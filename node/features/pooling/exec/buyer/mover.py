@@ -18,7 +18,8 @@ from msgspec.structs import replace
 
 from econode.exec import transfer
 from econode.exec.place import award
-from econode.exec.place.auction import find_obstacle, make_offer
+from econode.exec.place.auction import make_offer
+from econode.exec.place.vetting import find_obstacle
 from econode.exec.run.remote_command import encode_purchase
 from econode.formats.commands import messages
 from econode.formats.commands.messages import OFFSET_PAST_LOG_END, WARE, Order, Poll, Progress

@@ -297,7 +297,7 @@ class Sweeps:
         if shepherd := self._shepherds.get(record.id):
             return shepherd
         detail = f"this node has no record of an --each for job {prefix[:12]}"
-        is_lost = record.report.reason == _RECORD_LOST
+        is_lost = record.is_detached and record.command is None and not record.is_fetched
         remedy = (
             "run it again; no backup holds that record" if is_lost else "see `econode job list`"
         )

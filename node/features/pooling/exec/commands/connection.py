@@ -3,7 +3,7 @@
 import json
 import os
 from collections.abc import Callable
-from contextlib import AbstractContextManager, closing
+from contextlib import AbstractContextManager
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -13,16 +13,18 @@ import typer
 from econode.client.caller import Caller
 from econode.client.plain_transport import PlainTransport
 from econode.exec import session, stages
+from econode.exec.describe.completion import read_consent
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.folders.consent import Consent
 from econode.formats.commands.messages import STDERR, STDOUT
+from econode.problem import Problem
+from econode.text.wording import Message
 from node.client.http import HttpClient
 from node.commands.common import make_printable
 from node.commands.copying import add_typed_options
-from node.features.pooling.exec.commands.typed_options import read_consent
+from node.features.pooling.exec.commands.typed_options import explain_mistake
 from node.home.folder import find_home
 
 
@@ -59,37 +61,22 @@ def perform(action: Callable[[Display], int], as_json: bool) -> int:
     return exit_code
 
 
+def read_typed_consent(options: Options) -> Consent:
+    """Raises Problem, or BadParameter for a mistake in a typed path."""
+    try:
+        return read_consent(options)
+    except Problem as problem:
+        if isinstance(problem.texts.where, Message):  # an option, and no file of settings
+            raise explain_mistake(problem) from None
+        raise
+
+
 def execute(options: Options, home: Path | None, display: Display) -> int:
-    consent = read_consent(options)
+    consent = read_typed_consent(options)
+    own = None
+    if options.each is not None or options.is_checked:
+        from node.features.pooling.exec.commands.this_machine import ThisMachine
+
+        own = ThisMachine()
     with open_link(home, display) as link:
-        return _run(stages.complete_options(options, consent, display), link, consent)
-
-
-def _run(options: Options, link: Link, consent: Consent) -> int:
-    if options.forgets:
-        from econode.exec.deliver.erasure import forget_project
-
-        job = OpenJob(options, link, consent, 1)
-        with stages.open_launch(job) as launch, launch.fail_job_on_error():
-            return forget_project(launch)
-    if options.each is None and options.is_checked:
-        from node.features.pooling.exec.commands.own_witness import OwnWitness
-
-        return stages.run_command(options, link, consent, OwnWitness)
-    if options.each is None:
-        return stages.run_command(options, link, consent)
-    from econode.exec.sweeps import attended, detached, inputs
-    from econode.exec.sweeps.sweep import Sweep
-
-    given = inputs.read_inputs(options.each, options.argv, options.has_columns)
-    for hint in inputs.list_hints(options.argv, given, options.has_columns):
-        link.display.print_status(hint)
-    with stages.open_launch(OpenJob(options, link, consent, len(given))) as launch:
-        with launch.fail_job_on_error():
-            sweep = Sweep(launch, given)
-        with closing(sweep):
-            if options.is_detached:
-                with launch.fail_job_on_error():
-                    return detached.Detacher(sweep).run()
-            exit_code = link.display.summary.exit_code = attended.EachRunner(sweep).run()
-            return exit_code
+        return stages.execute(options, link, consent, own)

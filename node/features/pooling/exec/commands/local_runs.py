@@ -12,9 +12,9 @@ from contextlib import ExitStack, closing, suppress
 from econode.environments.choosing import choose
 from econode.exec import transfer
 from econode.exec.pack.includes import list_cache_variables
-from econode.exec.sweeps.attendance import Attendance, Output, Place
+from econode.exec.sweeps.attendance import Attendance, HomePlace, Output
 from econode.exec.sweeps.resume_log import Item
-from econode.exec.sweeps.sweep import Sweep
+from econode.exec.sweeps.sweep import PackedSweep, Sweep
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
 from econode.folders.project import FileChanged
@@ -50,42 +50,41 @@ def _list_own_variables() -> dict[str, str]:
     return needed | {"LANG": "C.UTF-8"}
 
 
-class LocalRuns(Place):
-    def __init__(self, sweep: Sweep, attendance: Attendance, cleanup: ExitStack) -> None:
-        super().__init__(None, "this machine", 0)
-        self._sweep = sweep
+def count_slots(sweep: Sweep) -> int:
+    options = sweep.job.options
+    # This machine may have other versions of the programs that --with or --image brings.
+    may_run_here = options.on is None and not (options.tools or options.image)
+    if not (may_run_here and shutil.which(sweep.program)):
+        return 0
+    slots = max(1, count_cores() // sweep.cores)
+    slots_by_memory = read_memory_bytes() // (options.memory_bytes or 1)
+    return min(slots, slots_by_memory, len(sweep.items))
+
+
+class LocalRuns(HomePlace):
+    def __init__(self, packed: PackedSweep, attendance: Attendance, cleanup: ExitStack) -> None:
+        super().__init__(packed.cargo.shipment)
+        self._packed = packed
         self._attendance = attendance
-        self._launch = sweep.launch
-        self._options = sweep.launch.options
-        self._display = sweep.launch.display
+        self._job = packed.sweep.job
+        self._options = self._job.options
+        self._display = self._job.display
         self._cleanup = cleanup
         self._snapshot: Snapshot | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
-        self._own_variables = _list_own_variables()
-        self._idle_copies = queue.SimpleQueue[PrivateCopy]()
-
-    def count_slots(self) -> int:
-        # This machine may have other versions of the programs that --with or --image brings.
-        may_run_here = self._options.on is None and not (self._options.tools or self._options.image)
-        if not (may_run_here and shutil.which(self._sweep.program)):
-            return 0
-        slots = max(1, count_cores() // self._sweep.cores)
-        slots_by_memory = read_memory_bytes() // (self._options.memory_bytes or 1)
-        return min(slots, slots_by_memory, len(self._sweep.items))
-
-    def prepare(self, has_partners: bool) -> None:
-        self._own_variables |= list_cache_variables(self._launch.packer.shipment)
+        self._own_variables = _list_own_variables() | list_cache_variables(self._shipment)
         self._activate_environment()
-        self.slots = self._take_snapshot(self.count_slots(), has_partners)
+        self.slots = self._take_snapshot(count_slots(packed.sweep), bool(packed.cargo.parcels))
+        self._idle_copies = queue.SimpleQueue[PrivateCopy]()
         for number in range(self.slots if self._snapshot else 0):
             assert self._snapshot is not None
             self._idle_copies.put(
-                self._cleanup.enter_context(closing(PrivateCopy(self._snapshot, number)))
+                cleanup.enter_context(closing(PrivateCopy(self._snapshot, number)))
             )
 
     def _activate_environment(self) -> None:
         """Partners activate the command's environment even if the user has not, so runs here do."""
-        scope = self._launch.packer.shipment.scope
+        scope = self._shipment.scope
         program, *arguments = self._options.argv
         folder, root = map(os.fsdecode, (scope.working_folder, scope.root))
         choice = choose(folder, os.environ | self._options.variables, program, root, arguments)
@@ -98,7 +97,7 @@ class LocalRuns(Place):
 
     @property
     def shares_real_folder(self) -> bool:
-        return bool(self.slots) and self._snapshot is None
+        return self._snapshot is None
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
@@ -117,7 +116,7 @@ class LocalRuns(Place):
                     process.wait(max(0.0, deadline_s - time.monotonic()))
 
     def open_chunks(self, entries: Collection[Entry]) -> transfer.ChunkSource:
-        originals = self._launch.packer.shipment.open_chunks(entries)
+        originals = self._shipment.open_chunks(entries)
         return self._snapshot.open_chunks(originals) if self._snapshot else originals
 
     def _take_snapshot(self, slots: int, has_partners: bool) -> int:
@@ -126,7 +125,7 @@ class LocalRuns(Place):
             return slots
         obstacle = "bubblewrap does not work here"
         if has_bubblewrap():
-            snapshot = Snapshot(self._launch.packer.shipment, self._sweep.division.common)
+            snapshot = Snapshot(self._shipment, self._packed.division.common)
             self._cleanup.callback(snapshot.close)
             obstacle = "this disk has no room for a copy"
             if copies := snapshot.count_fitting_copies():
@@ -144,7 +143,7 @@ class LocalRuns(Place):
         return slots
 
     def _run(self, item: Item, _: SweepRun, output: Output) -> Outcome:
-        if self._snapshot is None or item.is_local_only:
+        if self._snapshot is None or item in self._packed.home_only:
             return self._execute(item, output)
         copy = self._idle_copies.get()
         try:
@@ -153,26 +152,25 @@ class LocalRuns(Place):
             self._idle_copies.put(copy)
 
     def _run_in_copy(self, copy: PrivateCopy, item: Item, output: Output) -> Outcome:
-        launch = self._launch
-        own = self._sweep.division.get_own(item.path).values()
-        launcher = copy.prepare(self._sweep.division.get_entries(item.path), own)
+        own = self._packed.get_own(item).values()
+        launcher = copy.prepare(self._packed.get_entries(item), own)
         outcome = self._execute(item, output, launcher)
         if self._attendance.is_over.is_set():
             return outcome
         changes = copy.collect()  # also after a limit, so that the next run finds a clean copy
         if outcome.exit_code is None:
             return outcome
-        run = Run(launch.job, "", True, self._sweep.make_baseline(item), str(item.number))
-        delivery = Delivery(launch.packer.shipment.project, run)
+        run = Run(self._job.short_id, "", True, self._packed.make_baseline(item), str(item.number))
+        delivery = Delivery(self._shipment.project, run)
         with self._attendance.stop_if_undelivered(item):
             delivery.deliver(changes, copy.download)
             delivery.close()
         return self._attendance.conclude(delivery.report, outcome)
 
     def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
-        argv, variables = self._sweep.fill_command(item)
-        variables = self._own_variables | variables | self._options.variables
-        if launcher and (programs := self._launch.packer.shipment.find_git_programs()):
+        argv, variables = self._packed.sweep.fill_command(item)
+        variables = {**self._own_variables, **variables, **self._options.variables}
+        if launcher and (programs := self._shipment.find_git_programs()):
             variables["PATH"] = f"{programs}:{variables.get('PATH', os.defpath)}"
         with self._display.lock:
             if self._attendance.is_over.is_set():

@@ -20,7 +20,7 @@ import trio
 from econode.environments.choosing import choose
 from econode.exec.checks.comparison import Result
 from econode.exec.checks.witnesses import SharedInput, Task, make_output
-from econode.exec.launch import Launch
+from econode.exec.describe.options import Options
 from econode.exec.pack import includes
 from econode.folders.chunking import batch_keys
 from econode.folders.delivery import Delivery
@@ -30,6 +30,7 @@ from econode.formats.commands.messages import STDERR, STDOUT, Outcome
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.pool.termination import start_thread
 from econode.selling.calling import RunFailed
+from econode.text.wording import Text, flag
 from node.containers import fitness
 from node.containers.container import Container, open_container
 from node.containers.spec import SYSTEM_PATH, Mount, Spec, get_container_uid_gid, has_program
@@ -58,21 +59,21 @@ class OwnWitness:
     name = "this machine"
     owner = ""
 
-    def __init__(self, launch: Launch, task: Task) -> None:
-        self._launch = launch
+    def __init__(self, options: Options, task: Task) -> None:
+        self._options = options
         self._task = task
         self._container: Container | None = None
         self._prefixes = self._list_prefixes()
-        self._system = next(iter(launch.checker.system.uses.values()), None)
+        self._system = next(filter(None, (x.candidate.system for x in task.cargo.parcels)), None)
         if obstacle := self._find_lack() or _find_obstacle():
-            raise Problem("unchecked", f"this machine cannot check it: {obstacle}")
+            raise Problem("unchecked", "this machine cannot check it: " + obstacle)
 
     def _list_prefixes(self) -> list[str]:
         """The folders of the command's environment and its Python, except the system's."""
-        scope = self._launch.packer.shipment.scope
+        scope = self._task.cargo.shipment.scope
         program, *arguments = self._task.argv
         folder, root = map(os.fsdecode, (scope.working_folder, scope.root))
-        variables = os.environ | self._launch.options.variables
+        variables = os.environ | self._options.variables
         if (choice := choose(folder, variables, program, root, arguments)) is None:
             return []
         pythons = [choice.python, os.path.realpath(choice.python)] if choice.python else []
@@ -84,10 +85,10 @@ class OwnWitness:
             if not is_system_path(top) and top != "/" and _is_installation(Path(top))
         ]
 
-    def _find_lack(self) -> str:
-        options = self._launch.options
+    def _find_lack(self) -> Text:
+        options = self._options
         if options.tools or options.image or options.gpus:
-            return "it brings no programs for --with, no image and no GPU"
+            return "it brings no programs for " + flag("--with") + ", no image and no GPU"
         program = self._task.argv[0]
         is_found = has_program(program) or any(
             Path(x, "bin", program).exists() for x in self._prefixes
@@ -129,8 +130,8 @@ class OwnWitness:
         return Result(outcome, output, changes, download, fetch, release)
 
     def _make_spec(self, folder: Path, project: Path) -> Spec:
-        shipment = self._launch.packer.shipment
-        options = self._launch.options
+        shipment = self._task.cargo.shipment
+        options = self._options
         mounts = [Mount(Path(prefix), prefix) for prefix in self._prefixes]
         for path, target in includes.list_mounts(shipment):
             there = os.fsdecode(target)
@@ -142,7 +143,7 @@ class OwnWitness:
         variables = {"PATH": SYSTEM_PATH, "HF_HUB_OFFLINE": "1"}
         if self._system is not None:  # the other run has these installations, too
             parts = self._system.installations
-            installations = self._launch.checker.system.installations
+            installations = self._system.found
             variables |= installations.list_variables(parts)
             taken = [mount.target for mount in mounts]
             pairs = (
@@ -157,7 +158,7 @@ class OwnWitness:
         limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(
             argv=self._task.argv,
-            variables=variables | options.variables | {"TZ": zone},
+            variables={**variables, **options.variables, "TZ": zone},
             programs=shipment.find_git_programs(),
             folder=project,
             path=os.fsdecode(shipment.scope.root),

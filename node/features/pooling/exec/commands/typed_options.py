@@ -1,61 +1,72 @@
-"""Reads the typed options of `econode exec`."""
+"""Derives the parameters of `econode exec` from `econode.exec.describe.options`, and reads them."""
 
-import os
-import re
-from collections.abc import Sequence
+import inspect
+from collections.abc import Callable, Mapping, Sequence
+from typing import Annotated, Any, TypeVar
 
 import typer
 
-from econode.exec.describe.options import Options, PortPair, read_memory
-from econode.folders.consent import Consent
+from econode.exec.describe import forms
+from econode.exec.describe.interfaces import list_offered, read_options
+from econode.exec.describe.option import Interface
+from econode.exec.describe.options import OPTIONS, Options
 from econode.problem import Problem
-from econode.text.quantities import DAY_MS, Unclear, read_duration
+from node.commands.reading import read_id
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+_OFFERED = list_offered(Interface.CLI)
 
 
-def parse_memory(text: str | None) -> int:
+def _annotate(field: str) -> Any:
+    """The annotation of the parameter for a field of `Options`."""
+    option = OPTIONS[field]
+    name, form, _ = _OFFERED[field]
+    if_omitted = f"[{option.if_omitted}]" if option.if_omitted else ""
+    declared = typer.Option(
+        *filter(None, (name, option.short)),
+        help=" ".join(filter(None, (str(option.help), form.help, if_omitted))),
+        metavar=option.metavar,
+        min=form.bounds.get("ge"),
+        max=form.bounds.get("le"),
+        parser=read_id if form is forms.JOB else None,
+        show_default=False,
+    )
+    type_ = list[str] if form.type == Sequence[str] else form.type
+    return Annotated[type_ if _is_plain_switch(field) else type_ | None, declared]
+
+
+def _is_plain_switch(field: str) -> bool:
+    return _OFFERED[field].form is forms.SWITCH and "/" not in _OFFERED[field].name
+
+
+def add_options(command: _F) -> _F:
+    """Replace a function's `**` parameter by one for each option, under the name of its field."""
+    first, *others, _ = inspect.signature(command).parameters.values()
+    keyword = inspect.Parameter.POSITIONAL_OR_KEYWORD
+    added = [
+        inspect.Parameter(
+            field,
+            keyword,
+            default=False if _is_plain_switch(field) else None,
+            annotation=_annotate(field),
+        )
+        for field in _OFFERED
+    ]
+    parameters = [first, *added, *others]
+    vars(command)["__signature__"] = inspect.Signature(parameters)
+    command.__annotations__ = {each.name: each.annotation for each in parameters}
+    return command
+
+
+def read_typed(argv: Sequence[str], by_field: Mapping[str, Any]) -> Options:
+    """Raises BadParameter."""
+    given = {_OFFERED[field].name: value for field, value in by_field.items()}
     try:
-        return read_memory(text, "--memory")
+        return read_options(Interface.CLI, given, argv=argv)
     except Problem as problem:
-        raise typer.BadParameter(problem.detail, param_hint=problem.where) from None
+        raise explain_mistake(problem) from None
 
 
-def parse_ports(texts: Sequence[str]) -> list[PortPair]:
-    pairs = []
-    for text in texts:
-        match = re.fullmatch(r"(?:([0-9]{1,5}):)?([0-9]{1,5})", text)
-        pair = PortPair(int(match[1] or match[2]), int(match[2])) if match else None
-        if pair is None or not all(0 < port < 65_536 for port in pair):
-            detail = f"expected PORT or HERE:THERE, each from 1 to 65535, got {text!r}"
-            raise typer.BadParameter(detail, param_hint="--port")
-        pairs.append(pair)
-    return list(dict.fromkeys(pairs))
-
-
-def parse_time(text: str | None) -> int:
-    """The seconds of `--time`; 0 without it."""
-    try:
-        return 0 if text is None else read_duration(text, 1_000, 365 * DAY_MS) // 1_000
-    except Unclear as error:
-        raise typer.BadParameter(str(error), param_hint="--time") from None
-
-
-def parse_variables(arguments: Sequence[str]) -> dict[str, str]:
-    variables = {}
-    for text in arguments:
-        name, has_value, value = text.partition("=")
-        if not name or not (has_value or name in os.environ):
-            detail = f"expected NAME=VALUE or the name of an exported variable, got {text!r}"
-            raise typer.BadParameter(detail, param_hint="--env")
-        variables[name] = value if has_value else os.environ[name]
-    return variables
-
-
-def read_consent(options: Options) -> Consent:
-    """Raises Problem, or BadParameter for a mistake in a typed path."""
-    try:
-        return Consent(os.getcwdb(), options.paths)
-    except Problem as problem:
-        if problem.where.startswith("--"):
-            detail = "; ".join(filter(None, (problem.detail, problem.remedy)))
-            raise typer.BadParameter(detail, param_hint=problem.where) from None
-        raise
+def explain_mistake(problem: Problem) -> typer.BadParameter:
+    detail = "; ".join(filter(None, (problem.detail, problem.remedy)))
+    return typer.BadParameter(detail, param_hint=problem.where or None)

@@ -7,7 +7,6 @@ from typing import Literal
 import trio
 
 from econode.exec import transfer
-from econode.exec.describe.interfaces import Door, rename_options
 from econode.exec.run.remote_command import BILLING_TIMEOUT_SECONDS
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
@@ -91,7 +90,7 @@ class CommandResults:
             replace_unprintable(progress.phase),
             ended=outcome is not None,
             exit_code=outcome.exit_code if outcome else None,
-            failure=rename_options(replace_unprintable(failure), Door.HTTP),
+            failure=replace_unprintable(failure),
             ended_programs=tuple(
                 replace_unprintable(name.decode(errors="replace"))
                 for name in (outcome.ended_programs if outcome else ())

@@ -1,34 +1,41 @@
 """Starts a detached command for a caller of the API, with that caller's uploaded files."""
 
 import hashlib
+import os
+import re
 import secrets
 import shlex
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
+from functools import partial
 
 import trio
+from msgspec.structs import asdict
 
 from crdt.facts.tasks import FileRef
-from econode.environments.conda_solving import describe_tools
-from econode.environments.program_packages import add_linker
-from econode.errors import Error
+from econode.environments.program_packages import explain_missing, suggest_option
 from econode.exec import transfer
-from econode.exec.describe.interfaces import Door, rename_options
-from econode.exec.pack.environment import read_target
-from econode.exec.place import award
-from econode.exec.place.auction import find_obstacle, make_offer
-from econode.exec.place.candidates import explain_no_seller
+from econode.exec.describe.interfaces import describe_workspace, read_options, word_problem
+from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
+from econode.exec.describe.packages import solve_tools
+from econode.exec.link import SellerFailed
+from econode.exec.pack.environment import Environment
+from econode.exec.pack.includes import read_time_zone
+from econode.exec.place.auction import Ranking, Ties
+from econode.exec.place.refusals import explain_no_seller
+from econode.exec.place.vetting import Need, read_target, vet_seller
+from econode.exec.run.orders import Site, Zone, count_cores_to_buy, make_order
 from econode.exec.run.remote_command import encode_purchase
 from econode.formats.commands.messages import (
     OFFSET_PAST_LOG_END,
     WARE,
     Done,
-    Order,
     Poll,
     Probe,
     Progress,
+    RefusalCause,
 )
-from econode.formats.commands.revisions import REVISION, SellerAbilities
 from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
@@ -38,7 +45,8 @@ from node.features.pooling.exec.buyer.asked_seller import AskedSeller
 from node.features.pooling.exec.buyer.bids import Bids, Wish
 from node.features.pooling.exec.buyer.purchases import CommandPurchases
 from node.features.pooling.exec.http.archives import UploadedFolder
-from node.features.pooling.exec.schemas import CommandOrder, StepOrder
+from node.features.pooling.exec.http.followers import UploadedChains
+from node.features.pooling.exec.schemas import StepOrder, UploadedCommand
 from node.features.pooling.functions.purchases import Purchase
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import Job
@@ -51,6 +59,7 @@ from node.services.once import ASKED
 UPLOADS_FOLDER = "/econode-uploads/"
 """Where uploaded projects lie in their containers."""
 _POLL_SECONDS = 0.05
+_ZONE_NAME = re.compile(r"[\w+-]+(/[\w+-]+)*")
 
 
 class CommandOrders:
@@ -60,34 +69,45 @@ class CommandOrders:
         self._node = node
         self._jobs = node.services[Jobs]
         self._purchases = node.services[CommandPurchases]
+        self._links = UploadedChains(node)
         # Uploads may last for hours, and must not use up the node's other threads.
         self._threads = trio.CapacityLimiter(4)
 
-    async def start(self, order: CommandOrder) -> JobShown:
+    async def start(self, order: UploadedCommand) -> JobShown:
         """Return once a seller has the command."""
+        try:
+            return await self._start(order, _describe(order))
+        except Problem as problem:
+            raise word_problem(Interface.HTTP, problem) from None
+
+    async def _start(self, order: UploadedCommand, options: Options) -> JobShown:
         with ExitStack() as opened:
             folder = await self.read_folder(order, opened)
-            job = await self._open_job(order)
+            job = await self._open_job(order, options)
             if not self._has_begun(job):
                 self._jobs.report(JobReport(job.record.order.run))
                 try:
-                    await self._place(order, job, folder)
+                    await self._place(options, _locate(order), job, folder)
                 except (Problem, trio.Cancelled) as error:
                     if not self._has_begun(job):  # else its outcome is recorded
                         self._note_failure(job, error)
                     raise
+        if options.after and not job.record.after:
+            await self._links.link(job, options.after)
         await self._jobs.flush()
         return await self._jobs.show(job.record.id.hex())
 
     def _note_failure(self, job: Job, error: BaseException) -> None:
-        detail = error.detail if isinstance(error, Problem) else "its request was interrupted"
+        detail = "its request was interrupted"
+        if isinstance(error, Problem):
+            detail = word_problem(Interface.HTTP, error).detail
         job.record.command = None
         job.record.is_detached = False
         reason = detail[:REASON_CHARS_MAX]
         self._jobs.report(JobReport(job.record.order.run, failed=1, closed=True, reason=reason))
 
     async def read_folder(
-        self, order: CommandOrder | StepOrder, opened: ExitStack, deleted: Sequence[str] = ()
+        self, order: UploadedCommand | StepOrder, opened: ExitStack, deleted: Sequence[str] = ()
     ) -> UploadedFolder:
         archive = None
         if order.archive is not None:
@@ -99,95 +119,77 @@ class CommandOrders:
             UploadedFolder, archive, order.files, deleted, limiter=self._threads
         )
 
-    async def _open_job(self, order: CommandOrder) -> Job:
+    async def _open_job(self, order: UploadedCommand, options: Options) -> Job:
         """A request that is repeated under its idempotency key gets its first job."""
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
         attempt = hashlib.sha256(ascii((_locate(order), key, order)).encode()).hexdigest()[:32]
         name = make_printable(shlex.join(order.argv or WORKSPACE_ARGV)[:NAME_CHARS_MAX])
-        await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=order.budget))
+        await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=options.budget))
         return self._jobs.get_run(attempt)
 
     def _has_begun(self, job: Job) -> bool:
         runs = self._node.services[Buyer].deals.runs.records.values()
         return bool(job.record.machines) or any(run.job == job.record.id for run in runs)
 
-    async def _place(self, order: CommandOrder, job: Job, folder: UploadedFolder) -> None:
-        seller, bid, tools = await self._choose_seller(order, job)
+    async def _place(self, options: Options, path: bytes, job: Job, folder: UploadedFolder) -> None:
+        seller, bid, terms, tools = await self._choose_seller(options, path, job)
         recipe = await trio.to_thread.run_sync(
             transfer.upload, seller, folder.entries, lambda _: folder, None, limiter=self._threads
         )
-        variables = {"PYTHONUNBUFFERED": "1"} | order.env
-        message = Order(
-            job=job.record.id,
-            argv=tuple(map(str.encode, order.argv or WORKSPACE_ARGV)),
-            idle_s=order.workspace_idle_s or 0,
-            path=_locate(order),
-            manifests=(recipe,),
-            environment=b"",
-            variables={name.encode(): value.encode() for name, value in variables.items()},
-            revision=REVISION,
-            tools=tools,
-            borrows=order.cores is None,
-            gpus=order.gpus,
-            time_limit_s=order.time_limit_s or 0,
-            rate=round(1_000 * bid.rate),
-        )
-        cores = order.cores or bid.cores
-        data, limit_ms = encode_purchase(message, cores, order.memory_bytes or 0, order.budget)
+        site = Site(path, Environment(tools=tools), _choose_zone(options.variables))
+        fields = {"manifests": (recipe,), "follows": options.after is not None}
+        order = make_order(options, job.record.id, bid, terms, site, options.argv, {}, **fields)
+        cores = count_cores_to_buy(options, bid, terms)
+        data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
         run = secrets.token_bytes(16)
         attempt = job.record.order.run
         purchase = Purchase(attempt, WARE, seller.key, data, 0, run, limit_ms, is_kept=True)
         await self.buy_detached(purchase, seller)
 
     async def _choose_seller(
-        self, order: CommandOrder, job: Job
-    ) -> tuple[AskedSeller, CommandBid, bytes]:
-        """The best seller that can run the command, its bid, and the description of its tools."""
+        self, options: Options, path: bytes, job: Job
+    ) -> tuple[AskedSeller, CommandBid, Done, bytes]:
+        """The best seller that can run the command: its bid, its terms, and its tools."""
         bids = self._node.services[Bids]
-        wish = Wish(order.cores or 1, False, job.record.order.name, _locate(order).decode())
-        found = await (bids.collect_named(order.on, wish) if order.on else bids.collect(None, wish))
-        demand = award.Demand(found.core_s, order.cores or found.busy_cores)
-
-        def score(bid: CommandBid) -> float:
-            return award.compute_score(make_offer(bid, order.cores), demand)
-
-        problems = []
-        for bid in sorted(found.bids, key=score):
+        wish = Wish(options.cores or 1, False, job.record.order.name, path.decode())
+        found = await (
+            bids.collect_named(options.on, wish) if options.on else bids.collect(None, wish)
+        )
+        only_seller = (
+            await self._links.find_seller(options.after, job, path) if options.after else ""
+        )
+        problems: list[Problem] = []
+        for bid in Ranking(options, found, Ties()).bids:
             seller = AskedSeller(self._purchases, job, bid.peer)
+            if only_seller not in ("", bid.peer):
+                problems.append(seller.make_problem("it lacks the files of the job before it"))
+                continue
             try:
-                return seller, bid, await self._check(order, seller, bid)
+                return seller, bid, *await self._check(options, path, seller, bid)
             except Problem as problem:
                 problems.append(problem)
         refusal = explain_no_seller(problems)
-        refusal.status = 409
-        refusal.detail = rename_options(refusal.detail, Door.HTTP)
-        refusal.remedy = rename_options(refusal.remedy, Door.HTTP)
-        raise refusal
+        raise Problem(refusal.type, refusal.texts.detail, remedy=refusal.texts.remedy, status=409)
 
-    async def _check(self, order: CommandOrder, seller: AskedSeller, bid: CommandBid) -> bytes:
-        """Raise Problem if the command cannot run at a seller. Returns its tools' description."""
-        if obstacle := find_obstacle(bid, order.cores, order.memory_bytes or 0):
-            raise seller.make_problem(obstacle)
-        may_bring_program = order.tools or not order.argv or "/" in order.argv[0]
-        program = b"" if may_bring_program else order.argv[0].encode()
-        terms = await seller.request(Probe(program, _locate(order), "", b""), Done)
-        if not SellerAbilities.from_revision(terms.revision).has_queue:
-            raise seller.make_problem("its release is too old for this route")
-        if not (order.argv or SellerAbilities.from_revision(terms.revision).takes_steps):
-            raise seller.make_problem("its release is too old for a workspace")
-        if order.gpus > terms.gpus:
-            raise seller.make_problem(f"it gives you {terms.gpus} of {order.gpus} GPUs")
-        if (order.time_limit_s or 0) > terms.time_limit_s > 0:
-            raise seller.make_problem(f"it stops a command after {terms.time_limit_s} seconds")
-        if not order.tools:
-            return b""
-        target = read_target(bid.machine, terms)
+    async def _check(
+        self, options: Options, path: bytes, seller: AskedSeller, bid: CommandBid
+    ) -> tuple[Done, bytes]:
+        """A seller's terms, and its tools' description. Raises Problem if it does not suit."""
+        if objection := vet_seller(options, bid):
+            raise seller.make_problem(*objection)
+        may_bring_program = options.tools or options.idle_s or "/" in options.argv[0]
+        program = "" if may_bring_program else options.argv[0]
         try:
-            return await trio.to_thread.run_sync(
-                describe_tools, add_linker(order.tools), target, limiter=self._threads
-            )
-        except Error as error:
-            raise Problem(error.type, error.detail, remedy=error.remedy) from None
+            terms = await seller.request(Probe(program.encode(), path, "", b""), Done)
+        except SellerFailed as refusal:
+            if refusal.cause != RefusalCause.NO_PROGRAM:
+                raise
+            raise seller.make_problem(explain_missing(program, suggest_option(program))) from None
+        if objection := vet_seller(options, bid, terms, [Need("this route", "has_queue")]):
+            raise seller.make_problem(*objection)
+        target = read_target(bid.machine, terms)
+        solve = partial(solve_tools, options.tools, target)
+        return terms, await trio.to_thread.run_sync(solve, limiter=self._threads)
 
     async def buy_detached(self, purchase: Purchase, seller: AskedSeller) -> None:
         """Attend a purchase until its seller has it. `CommandPurchases` then waits for its end."""
@@ -218,7 +220,21 @@ class CommandOrders:
             raise failure
 
 
-def _locate(order: CommandOrder) -> bytes:
+def _describe(order: UploadedCommand) -> Options:
+    idle_s = order.workspace_idle_s
+    fixed = describe_workspace(idle_s) if idle_s else {"argv": order.argv}
+    return read_options(Interface.HTTP, asdict(order), is_detached=True, **fixed)
+
+
+def _choose_zone(variables: Mapping[str, str]) -> Zone:
+    """The caller's zone, or else this node's. A caller's path is never looked up."""
+    given = variables.get("TZ")
+    if given is not None and not _ZONE_NAME.fullmatch(given):
+        return Zone(given, "")
+    return Zone(*read_time_zone(os.environ.get("TZ") if given is None else given))
+
+
+def _locate(order: UploadedCommand) -> bytes:
     """The project's path in its container, by which the seller also finds its cache."""
     owner = asker.grant.id if (asker := ASKER.get()) else "owner"
     return f"{UPLOADS_FOLDER}{owner}/{order.project}".encode()

@@ -13,7 +13,14 @@ import msgspec
 import trio
 
 from econode.formats.commands import messages
-from econode.formats.commands.messages import LEFTOVER_NAMES_MAX, WARE, Conditions, Order, Outcome
+from econode.formats.commands.messages import (
+    LEFTOVER_NAMES_MAX,
+    WARE,
+    Conditions,
+    Order,
+    Outcome,
+    PhaseKind,
+)
 from econode.formats.commands.queue_messages import Member
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
@@ -183,12 +190,14 @@ class CommandRunner:
             self.builder.hold,
             buyer=run.buyer,
             path=os.fsdecode(order.path),
-            report=run.set_phase,
+            report=lambda text, passes: run.set_phase(
+                text, PhaseKind.PREPARATION if passes else None
+            ),
             warn=run.warn,
             with_credentials=self._grants[attempt].has_index,
         )
         async with hold(order.environment) as environment, hold(order.tools) as tools:
-            run.set_phase("it writes the folder")
+            run.set_phase("it writes the folder", PhaseKind.PREPARATION)
             workspace = Workspace(self._storage, space, run, order)
             shared = await workspace.write_files()
             async with (

@@ -15,9 +15,9 @@ from typing import NamedTuple
 
 import trio
 
+from econode.formats.commands.messages import PhaseKind
 from econode.formats.commands.system_messages import (
     READS_AT_ONCE,
-    WAITS_FOR_FILE,
     ListedFile,
     Reads,
 )
@@ -173,9 +173,9 @@ class LazyFiles:
         phase = ""
         if now >= self._waiting_since + _NOTICE_SECONDS:
             file, part = next(iter(self._awaited.items()))
-            phase = f"{WAITS_FOR_FILE}: {_name(part, file.index)}"
+            phase = f"it waits for a file from your machine: {_name(part, file.index)}"
         if phase != self._run.phase:
-            self._run.set_phase(phase)
+            self._run.set_phase(phase, PhaseKind.FILE)
         return math.inf if phase else self._waiting_since + _NOTICE_SECONDS
 
     async def _fetch(self, part: LazyPart, index: int) -> None:

@@ -8,6 +8,7 @@ import signal
 import trio
 from msgspec.structs import replace
 
+from econode.environments.program_packages import explain_missing, suggest_option
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, split_keys
@@ -28,6 +29,7 @@ from econode.formats.commands.messages import (
     Probe,
     Progress,
     Refusal,
+    RefusalCause,
     Request,
     Response,
     RunStatus,
@@ -51,12 +53,13 @@ from econode.formats.commands.streams import Segment, StreamRequest
 from econode.formats.commands.system_messages import Stock, SystemRequest
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
+from node.environments.building import can_start
 from node.features.calls.calls.wares import Wares
 from node.features.pooling.exec.channel import Channel
 from node.features.pooling.exec.seller.execution import CommandRunner
 from node.features.pooling.exec.seller.followers import Followers
 from node.features.pooling.exec.seller.rights import LOST_MACHINE, ContainerRights
-from node.features.pooling.exec.seller.steps.step_requests import StepServer
+from node.features.pooling.exec.seller.steps.step_requests import CommandEnded, StepServer
 from node.features.pooling.exec.seller.storage import CommandStorage, Space
 from node.features.pooling.exec.seller.system_requests import SystemServer
 from node.features.pooling.exec.seller.ware import CommandSales
@@ -114,6 +117,8 @@ class CommandServer:
                 response = await self._handle_command_request(buyer, job, request)
         except InvalidBytes as error:
             response = Refusal(str(error)[:500])
+        except CommandEnded as ended:
+            response = Refusal(str(ended), RefusalCause.HAS_ENDED)
         except OSError as error:
             response = Refusal(str(error.strerror))
         if not isinstance(response, Refusal):
@@ -126,8 +131,7 @@ class CommandServer:
         if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
             return Refusal(refusal)
         if isinstance(request, Probe):
-            obstacle = await self._find_obstacle(request)
-            return Refusal(obstacle[:2_000]) if obstacle else await self._describe(buyer, request)
+            return await self._find_obstacle(request) or await self._describe(buyer, request)
         space = self._storage.open_space(buyer)
         async with space.lock:
             await self._storage.store_chunks(space, request.chunks)
@@ -182,15 +186,20 @@ class CommandServer:
             room_bytes=self._storage.count_room_bytes(),
         )
 
-    async def _find_obstacle(self, probe: Probe) -> str:
+    async def _find_obstacle(self, probe: Probe) -> Refusal | None:
         program = os.fsdecode(probe.program)
         if probe.machine not in ("", arch := platform.machine()):
             remedy = "build it there, as by `econode exec -- make -B`"
-            return f"the program is built for {probe.machine}, and it has Linux on {arch}; {remedy}"
-        builder = self._runner.builder
-        return find_mount_obstacle(os.fsdecode(probe.path)) or await builder.find_obstacle(
-            probe.environment, program
-        )
+            detail = f"the program is built for {probe.machine}, and it has Linux on {arch}"
+            return Refusal(f"{detail}; {remedy}"[:2_000])
+        obstacle = find_mount_obstacle(os.fsdecode(probe.path))
+        if obstacle := obstacle or await self._runner.builder.find_obstacle(probe.environment):
+            return Refusal(obstacle[:2_000])
+        if can_start(probe.environment, program):
+            return None
+        # Buyers before revision 6 show this advice. Later ones give their own.
+        advised = explain_missing(program, suggest_option(program))
+        return Refusal(str(advised)[:2_000], RefusalCause.NO_PROGRAM)
 
     async def _handle_download(self, buyer: bytes, request: Get) -> bytes:
         space = self._storage.spaces.get(buyer)
@@ -312,14 +321,16 @@ class CommandServer:
         chunks = []
         if poll.wants_chunks and outcome is not None and outcome.changes:
             chunks = await self._storage.open_space(buyer).read_if_small(outcome.changes)
+        phase = self._sales.explain_wait(command)
         return Progress(
             True,
-            self._sales.explain_wait(command),
+            phase,
             log,
             outcome,
             is_queued=command.state is RunState.QUEUED,
             chunks=chunks,
             revision=REVISION,
+            phase_kind=command.phase_kind if phase == command.phase else "",
         )
 
     async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:

@@ -54,6 +54,10 @@ _SIGNALS_KEPT = 64
 _to_thread = trio.to_thread.run_sync
 
 
+class CommandEnded(Exception):
+    """A step cannot start, since its command or workspace has ended."""
+
+
 class _Host:
     """The steps of one start of a run."""
 
@@ -163,7 +167,7 @@ class StepServer:
             await trio.lowlevel.checkpoint()
         host = self._hosts.get(run)
         if host is None and run.state.is_over:
-            raise OSError(0, "the command has ended")
+            raise CommandEnded("the command has ended")
         if host is None or not run.is_paid():
             if isinstance(request, FeedStep):
                 return Done(is_taken=False)
@@ -281,9 +285,9 @@ def _find_step(host: _Host, number: int) -> HostedStep:
 
 
 def _make_room(host: _Host) -> None:
-    """Raise OSError unless a further step may start."""
+    """Raise OSError or CommandEnded unless a further step may start."""
     if host.nursery is None:
-        raise OSError(0, host.ending)
+        raise CommandEnded(host.ending)
     if host.container.steps is None:
         raise OSError(0, "it lacks the program setsid, which a step needs")
     ended = [number for number, step in host.steps.items() if step.exit_code is not None]

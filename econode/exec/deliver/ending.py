@@ -1,0 +1,57 @@
+"""Delivers the files of a command that has ended in the foreground, and reports on it."""
+
+import signal
+from contextlib import suppress
+
+from econode.exec.deliver.reporter import choose_exit_code, explain_delivery_errors, make_reporter
+from econode.exec.display import describe_cost
+from econode.exec.job import OpenJob
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Parcel
+from econode.exec.routes import SHOW
+from econode.exec.run.foreground import Ending
+from econode.exec.run.purchase import Purchase
+from econode.folders.baseline import load_baseline, note_delivered
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
+from econode.problem import Problem
+
+INTERRUPTED_EXIT_CODE = 128 + signal.SIGINT
+
+
+def deliver(job: OpenJob, packer: Packer, purchase: Purchase, ending: Ending) -> int:
+    """Returns the exit code. Raises Problem."""
+    display = job.display
+    shipment, command, outcome = purchase.parcel.shipment, purchase.command, ending.outcome
+    history = shipment.project.history
+    with explain_delivery_errors(job.short_id):
+        baseline = shipment.baseline
+        if purchase.order.idle_s:  # its steps have moved the baseline
+            baseline = load_baseline(history, job.short_id)
+        run = Run(job.short_id, command.seller.peer, command.seller.is_trusted(), baseline)
+        report = command.fetch(outcome, Delivery(shipment.project, run), display)
+    note_delivered(history, job.short_id)
+    state = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
+    with suppress(Problem):  # the node has just stopped
+        state += f", {describe_cost(job.link.call(SHOW, prefix=job.link.job))}"
+    reporter = make_reporter(job, shipment)
+    display.print_status(f"{state}; {reporter.describe_changes(report)}")
+    if outcome.exit_code and not ending.is_interrupted:
+        _explain_failure(job, packer, purchase.parcel, ending.output_tail)
+    report = reporter.finish(report, may_ask=not job.options.is_confirmed)
+    if outcome.exit_code is not None:
+        return choose_exit_code(outcome.exit_code, report)
+    if ending.is_interrupted:
+        return INTERRUPTED_EXIT_CODE
+    raise ending.problem or command.find_problem() or command.seller.make_problem(outcome.failure)
+
+
+def _explain_failure(job: OpenJob, packer: Packer, parcel: Parcel, output: bytes) -> None:
+    from econode.exec.deliver.failure_hints import FailureHints  # slow to import
+
+    hints = FailureHints(parcel.shipment, job.consent, job.options.argv)
+    use = parcel.candidate.system
+    installations = [path for part in use.installations for path in part.targets] if use else []
+    for line in hints.explain_failure(output, bool(job.options.image), installations):
+        job.display.print_status(line)
+    packer.explain_failure([parcel.candidate.peer], output)

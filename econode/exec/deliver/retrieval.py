@@ -1,0 +1,272 @@
+"""Implements `fetch` and `undo` of `econode job`."""
+
+import os
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import replace
+
+from econode.exec.deliver.earlier_command import (
+    advise_system,
+    find_command,
+    find_project,
+    is_sweep,
+    open_known_project,
+)
+from econode.exec.deliver.job_end import await_end
+from econode.exec.deliver.reporter import Reporter, explain_delivery_errors, has_failed
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, describe_cost, shorten
+from econode.exec.job import get_token
+from econode.exec.link import Link
+from econode.exec.path_names import PathNames, join_few
+from econode.exec.routes import LIST, SHOW
+from econode.exec.run.remote_command import (
+    BILLING_TIMEOUT_SECONDS,
+    CommandForgotten,
+)
+from econode.folders import undoing
+from econode.folders.accepting import Acceptance
+from econode.folders.baseline import load_baseline, note_abandoned, note_delivered
+from econode.folders.delivery import Delivery
+from econode.folders.judging import Run
+from econode.folders.placing import Report
+from econode.folders.project import Project
+from econode.folders.scope import is_within
+from econode.formats.commands.manifest import list_parents
+from econode.formats.commands.messages import OFFSET_PAST_LOG_END
+from econode.machine.cache_folder import find_cache
+from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER
+from econode.schemas.jobs import JobShown
+from econode.text.wording import Text, join
+
+
+def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
+    job = link.call(SHOW, prefix=prefix)
+    with closing(_open_project(link, job)) as project:
+        return _fetch_into(project, link, job, accepts, paths)
+
+
+def fetch_all(link: Link) -> int:
+    """Fetch the results of all own detached jobs, the oldest first."""
+    display = link.display
+    page = link.call(LIST)
+    jobs = list(page.jobs)
+    while page.next is not None:
+        page = link.call(LIST, cursor=page.next)
+        jobs += page.jobs
+    # A node that has just started does not know yet which of its jobs have ended.
+    jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
+    if foreign := [shorten(job.id) for job in jobs if job.foreign]:
+        display.print_status(f"left to the tokens that began them: {join_few(foreign)}")
+    jobs = [job for job in jobs if not job.foreign]
+    if not (jobs or foreign):
+        display.print_status("no job has unfetched results")
+    exit_codes = set()
+    for job in reversed(jobs):
+        job = link.call(SHOW, prefix=job.id)
+        if job.run_state == "released" and not job.unfetched:  # a follower's fetch has brought it
+            continue
+        display.print_status(f"job {shorten(job.id)}: {job.name}")
+        link.turn_to(job.id)
+        display.note_other_job()
+        try:
+            exit_codes.add(_fetch_finished(link, job))
+        except (Problem, OSError) as error:
+            problem = error if isinstance(error, Problem) else Problem("system", str(error))
+            _print_problem(display, problem)
+            exit_codes.add(display.summary.exit_code or OWN_FAILURE_EXIT_CODE)
+    return min(exit_codes - {0}, key=lambda code: (code == OWN_FAILURE_EXIT_CODE, code), default=0)
+
+
+def _print_problem(display: Display, problem: Problem) -> None:
+    display.print_status("not fetched: " + join("; ", (problem.texts.detail, problem.texts.remedy)))
+
+
+def _fetch_finished(link: Link, job: JobShown) -> int:
+    if job.command and find_command(link, job).poll(OFFSET_PAST_LOG_END).outcome is None:
+        link.display.print_status("still running")
+        return 0
+    with closing(open_known_project(link, job)) as project:
+        return _fetch_into(project, link, job, accepts=False, paths=())
+
+
+def _fetch_into(
+    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+) -> int:
+    """Fetch a job, after the jobs whose files it has started from."""
+    from econode.exec.chains.chain import continue_followers  # `exec` never needs it
+    from econode.folders.inheriting import list_predecessors
+
+    earlier = [
+        link.call(SHOW, prefix=each)
+        for each in list_predecessors(project.history, shorten(job.id))
+        if not load_baseline(project.history, each).is_delivered
+    ]
+    for each in (*earlier, job):
+        is_last = each is job
+        if earlier:
+            link.display.print_status(f"job {shorten(each.id)}: {each.name}")
+            link.turn_to(each.id)
+            link.display.note_other_job()
+        exit_code = _fetch_one(project, link, each, accepts and is_last, paths if is_last else ())
+        with explain_delivery_errors(shorten(each.id)):
+            continue_followers(link, project, shorten(each.id))
+        if exit_code:
+            break
+    return exit_code
+
+
+def _fetch_one(
+    project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
+) -> int:
+    from econode.exec.sweeps.results import SweepFetch
+
+    link.turn_to(job.id)
+    link.connect()  # the node refuses a token's link to another's job
+    short_id = shorten(job.id)
+    link.display.note_state(job.command.exit_code if job.command else None, job.state == "running")
+    acceptance = Acceptance(project, short_id)
+    report = Report()
+    problems: list[Problem] = []
+    state: Text = "accepted" if accepts else "delivered before"
+    with explain_delivery_errors(short_id):
+        has_held = bool(acceptance.list_held())
+        if job.command or job.detached:
+            is_delivered = load_baseline(project.history, short_id).is_delivered
+            downloads = not (accepts and is_delivered and has_held)
+        else:
+            downloads = not (accepts or has_held)
+        if downloads and is_sweep(job):
+            sweep = SweepFetch(link, job, project)
+            state = sweep.run()
+            report = sweep.report
+            problems = sweep.problems
+        elif downloads:
+            report, state = _download_changes(link, job, project)
+        if paths:
+            versions = _find_versions(project, acceptance, paths)
+            for run in versions.values():
+                report.add(acceptance.accept_version(run))
+            others = [text for text in paths if text not in versions]
+            chosen = _find_held_paths(project, acceptance, others, report)
+            report.add(acceptance.accept_paths(chosen))
+        elif accepts:
+            report.add(acceptance.accept_all())
+        report = replace(report, held=acceptance.list_held())
+        reporter = _summarize(link.display, project, short_id, state, report)
+        report = reporter.finish(report, may_ask=not accepts, repeats=not accepts)
+    if not accepts and (job.command.exit_code if job.command else job.failed):
+        advise_system(link, job)
+    for problem in problems:
+        link.display.note_problem(problem)
+        _print_problem(link.display, problem)
+    if problems or has_failed(report):
+        return link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
+    return 0
+
+
+def undo(link: Link, prefix: str) -> int:
+    display = link.display
+    job = link.call(SHOW, prefix=prefix)
+    link.turn_to(job.id)
+    link.connect()  # the node refuses a token's link to another's job
+    project = _open_project(link, job)
+    short_id = shorten(job.id)
+    with closing(project):
+        try:
+            report = undoing.undo(project, short_id)
+        except OSError as error:
+            raise Problem("system", str(error), remedy="correct that, and undo again") from None
+        names = PathNames(os.fsencode(project.folder), _find_viewpoint(project))
+        if report == Report():
+            detail = f"job {short_id} has no delivery left to undo in {project.folder}"
+            raise Problem("not-found", detail, remedy="see `econode job list`")
+        state = "not wholly undone" if report.refused else "undone"
+        _summarize(display, project, short_id, state, report)
+    for heading, reasons in (("note", report.remarks), ("not undone", report.refused)):
+        if reasons:
+            display.print_status(f"{heading}: " + names.summarize_reasons(reasons))
+    display.print_status(f"all other versions stay in {find_cache() / 'replaced'} for a week")
+    return 1 if report.refused else 0
+
+
+def _summarize(
+    display: Display, project: Project, job: str, state: Text, report: Report
+) -> Reporter:
+    viewpoint = _find_viewpoint(project)
+    reporter = Reporter(display, project, job, viewpoint)
+    where = "" if viewpoint == os.getcwdb() else f" in {project.folder}"
+    display.print_status(state + f"; {reporter.describe_changes(report)}{where}")
+    return reporter
+
+
+def _find_viewpoint(project: Project) -> bytes:
+    """The folder to which typed and printed paths are relative."""
+    root = os.fsencode(project.folder)
+    return os.getcwdb() if is_within(os.getcwdb(), root) else root
+
+
+def _find_versions(
+    project: Project, acceptance: Acceptance, texts: Sequence[str]
+) -> dict[str, str]:
+    """The typed paths that name the folder of an unconfirmed run, each with that run."""
+    runs = {held.run for held in acceptance.list_held() if held.is_unconfirmed}
+    by_folder = {os.path.join(project.folder, RESULTS_FOLDER, run): run for run in runs}
+    viewpoint = os.fsdecode(_find_viewpoint(project))
+    folders = {text: os.path.normpath(os.path.join(viewpoint, text)) for text in texts}
+    return {text: by_folder[folder] for text, folder in folders.items() if folder in by_folder}
+
+
+def _find_held_paths(
+    project: Project, acceptance: Acceptance, texts: Sequence[str], report: Report
+) -> set[bytes]:
+    """The project's paths for the typed ones, which may also name the files where they wait."""
+    records = acceptance.list_held()
+    by_location = {held.location: held.entry.path for held in records}
+    known = {b"", *(held.entry.path for held in records), *(x.path for x in report.applied)}
+    known.update(*map(list_parents, list(known)), (held.set_root for held in records))
+    paths = set()
+    for text in texts:
+        location = os.path.normpath(os.path.join(_find_viewpoint(project), os.fsencode(text)))
+        path = (location + b"/").removeprefix(project.prefix).removesuffix(b"/")
+        path = by_location.get(path, path)
+        if path in known and text and location != b"/":
+            paths.add(path)
+        else:
+            report.refused[location] = "this job holds nothing there"
+    return paths
+
+
+def _open_project(link: Link, job: JobShown) -> Project:
+    return find_project(link, job) or Project(os.getcwd(), token=get_token(job))
+
+
+def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
+    from econode.folders.inheriting import load_start, note_left
+
+    short_id = shorten(job.id)
+    try:
+        command = find_command(link, job)
+    except CommandForgotten:
+        note_abandoned(project.history, short_id)
+        raise
+    outcome = command.poll(OFFSET_PAST_LOG_END).outcome
+    seller = command.seller
+    run = Run(short_id, seller.peer, seller.is_trusted(), load_start(project, short_id)[0])
+    report = command.fetch(outcome, Delivery(project, run), link.display)
+    job = link.call(SHOW, prefix=job.id)
+    if outcome is not None and outcome.exit_code is None:  # the node adds why it was stopped
+        job = await_end(link, job, timeout_s=BILLING_TIMEOUT_SECONDS)
+    cost = describe_cost(job)
+    # The node may learn of the end only later.
+    link.display.note_state(outcome.exit_code if outcome else None, is_running=outcome is None)
+    if outcome is None:
+        return report, f"still running, {cost} so far"
+    if outcome.exit_code == 0:
+        note_left(project.history, short_id, command.changes)
+    note_delivered(project.history, short_id)
+    if outcome.exit_code is not None:
+        return report, f"exit code {outcome.exit_code}, {cost}"
+    reason = job.reason or outcome.failure
+    link.display.note_problem(Problem("stopped", reason))
+    return report, f"{reason}, {cost}"

@@ -1,0 +1,69 @@
+"""The declaration of one option: its help, and its name and form in each interface."""
+
+from collections.abc import Mapping
+from copy import copy
+from dataclasses import field
+from enum import StrEnum
+from functools import partial
+from typing import Any, NamedTuple
+
+import msgspec
+
+from econode.exec.describe.forms import Form
+from econode.text.wording import Text
+
+
+class Interface(StrEnum):
+    CLI = "command line"
+    PYTHON = "Python"
+    MCP = "MCP"
+    HTTP = "HTTP"
+
+
+class Offered(NamedTuple):
+    """An option in one interface. Without a `default`, it has that of its field."""
+
+    name: str
+    form: Form
+    default: Any = None
+
+
+class Lacking(NamedTuple):
+    """The decision that an interface does not offer an option."""
+
+    reason: str
+
+
+class Option(msgspec.Struct, frozen=True):
+    """`if_omitted` says in words what happens without it. A seller needs the `ability`, which is a
+    field of `SellerAbilities`. `metavar` and `short` are for the command line."""
+
+    help: Text
+    if_omitted: Text
+    interfaces: Mapping[Interface, Offered | Lacking]
+    ability: str
+    metavar: str | None
+    short: str
+
+
+def option(
+    default: Any,
+    help_: Text,
+    form: Form,
+    *,
+    cli: str | Offered,
+    python: str | Offered | Lacking,
+    mcp: str | Offered | Lacking,
+    http: str | Offered | Lacking,
+    if_omitted: Text = "",
+    ability: str = "",
+    metavar: str | None = None,
+    short: str = "",
+) -> Any:
+    """Declare a field of `Options`. An interface with only a name takes the value in `form`."""
+    interfaces = {
+        interface: Offered(each, form) if isinstance(each, str) else each
+        for interface, each in zip(Interface, (cli, python, mcp, http), strict=True)
+    }
+    declared = Option(help_, if_omitted, interfaces, ability, metavar, short)
+    return field(default_factory=partial(copy, default), metadata={Option: declared})

@@ -1,0 +1,79 @@
+"""Describes the packages that a command needs, for a seller's platform."""
+
+import os
+import re
+import threading
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager, nullcontext
+
+from econode.environments.captured import Captured
+from econode.environments.capturing import capture
+from econode.environments.program_packages import add_linker
+from econode.errors import Error
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
+from econode.folders.scope import Scope
+from econode.problem import Problem
+from econode.project.target import Target
+from econode.text.wording import Text, flag
+
+_NOTICE_SECONDS = 2.0
+
+
+class Packages:
+    """The user's environment, and `tools` from conda-forge. Methods raise Problem or OSError."""
+
+    def __init__(self, options: Options, display: Display) -> None:
+        self._options = options
+        self._say = display.print_status_once
+        self.tools = tuple(options.tools)
+        """Those of `--with`, and the programs that the user has agreed to bring."""
+
+    def list_tool_names(self) -> set[str]:
+        return {re.split("[=<> ]", spec)[0] for spec in self.tools}
+
+    def add_tools(self, specs: Iterable[str]) -> None:
+        """All further sellers get these too, so that their results are alike."""
+        names = self.list_tool_names()
+        self.tools += tuple(spec for spec in specs if spec not in names)
+
+    def capture(
+        self, scope: Scope, target: Target, warn: Callable[[Text], None] = lambda _: None
+    ) -> Captured:
+        if self._options.image:  # the image is the whole environment
+            return Captured(b"", {})
+        with self._announce_if_slow("listing your packages, once"):
+            return capture(
+                os.fsdecode(scope.working_folder),
+                os.environ | self._options.variables,
+                self._options.argv[0],
+                warn,
+                [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],
+                target,
+                self._options.argv[1:],
+            )
+
+    def describe_tools(self, target: Target) -> bytes:
+        with self._announce_if_slow("asking conda-forge") if self.tools else nullcontext():
+            return solve_tools(self.tools, target)
+
+    @contextmanager
+    def _announce_if_slow(self, activity: str) -> Iterator[None]:
+        notice = threading.Timer(_NOTICE_SECONDS, self._say, [activity])
+        notice.start()
+        try:
+            yield
+        finally:
+            notice.cancel()
+
+
+def solve_tools(tools: Sequence[str], target: Target) -> bytes:
+    """The description of these packages of conda-forge; empty for none. Raises Problem."""
+    if not tools:
+        return b""
+    from econode.environments.conda_solving import describe_tools
+
+    try:
+        return describe_tools(add_linker(tools), target)
+    except Error as error:
+        raise Problem(error.type, error.detail, where=flag("--with"), remedy=error.remedy) from None

@@ -1,0 +1,206 @@
+"""Probes sellers, and makes a `Candidate` of each that can run the command."""
+
+import os
+from collections.abc import Iterable, Iterator, Sequence
+from typing import TYPE_CHECKING
+
+from msgspec.structs import replace
+
+from econode.environments.captured import Captured
+from econode.environments.program_packages import find_toolchain
+from econode.exec.describe.packages import Packages
+from econode.exec.job import OpenJob
+from econode.exec.link import Seller, SellerFailed
+from econode.exec.place.candidates import Candidate, make_advice
+from econode.exec.place.refusals import explain_lack, explain_no_seller
+from econode.exec.place.requirements import find_requirements
+from econode.exec.place.system_choice import SystemChooser
+from econode.exec.place.vetting import (
+    OUTSIDE_INCLUDES,
+    Need,
+    Objection,
+    read_target,
+    vet_driver,
+    vet_room,
+    vet_seller,
+)
+from econode.folders.scope import ExtraKind
+from econode.formats.commands.messages import Probe, RefusalCause
+from econode.machine.platforms import read_glibc
+from econode.problem import Problem
+from econode.schemas.commands import CommandBid
+from econode.text.peer_names import format_peer_name
+from econode.text.wording import flag, join
+
+if TYPE_CHECKING:
+    from econode.exec.describe.image_source import JobImage
+
+
+class Placer:
+    """Checks the sellers of one job. Methods raise Problem or OSError.
+
+    Probes precede the question for consent, so they describe an outside folder's packages only if
+    the user has agreed to that folder earlier.
+    """
+
+    def __init__(self, job: OpenJob) -> None:
+        self._job = job
+        self._options = job.options
+        self._consent = job.consent
+        self.packages = Packages(job.options, job.display)
+        self.system = SystemChooser(job)
+        self.image: JobImage | None = None
+        if job.options.image:
+            from econode.exec.describe import image_source  # slow to import
+
+            self.image = image_source.JobImage(job.options, job.display)
+
+    def close(self) -> None:
+        if self.image is not None:
+            self.image.close()
+
+    def choose(self, bids: Iterable[CommandBid], needs: Sequence[Need] = ()) -> Candidate:
+        """The first of these sellers that can run the job's one command."""
+        program = self._options.argv[0]
+        problems = []
+        for bid in bids:
+            try:
+                return self.check(bid, program, needs)
+            except Problem as problem:
+                problems.append(problem)
+        raise explain_no_seller(problems, program)
+
+    def check(self, bid: CommandBid, program: str, needs: Sequence[Need] = ()) -> Candidate:
+        """Raises Problem if it can be known that the command would not run there."""
+        seller = Seller(self._job.link, bid.peer, format_peer_name(bid.peer, bid.name))
+        _raise(seller, vet_seller(self._options, bid))
+        needed, machine = find_requirements(self._job, program)
+        # The environment is chosen for the platform that a first probe reveals.
+        probe = Probe(b"", self._consent.working_folder, machine, b"")
+        terms = self._job.probes.ask(seller, probe)
+        needs = [*needs, *self._list_needs()]
+        _raise(seller, vet_seller(self._options, bid, terms, needs))
+        candidate = Candidate(
+            bid, seller, program, terms, read_target(bid.machine, terms), None, False
+        )
+        candidate = self._choose_system(candidate, probe, needed)
+        if self.image is not None:
+            self._check_image(self.image, candidate)
+        if candidate.system or self.image or self._may_come_with_tools(candidate, needed):
+            needed = ""
+        description = self.capture_widest(candidate).description
+        probe = replace(probe, program=os.fsencode(needed), environment=description)
+        try:
+            candidate = self._probe(candidate, probe)
+        except SellerFailed as refusal:
+            if refusal.cause != RefusalCause.NO_PROGRAM:
+                raise
+            candidate = self._bring_program(candidate, probe)
+        _raise(seller, vet_seller(self._options, bid, candidate.terms, needs, description))
+        if self._options.gpus is None and (mismatch := vet_driver(candidate.terms, description)):
+            self._job.display.print_status_once(
+                f"{seller.name}: " + mismatch.reason + ", and will find no GPU; " + mismatch.remedy
+            )
+        return candidate
+
+    def check_again(self, candidate: Candidate, needs: Sequence[Need] = ()) -> Candidate:
+        """Check a seller anew, since some of the system will not go to it."""
+        try:
+            return self.check(candidate.bid, candidate.program, needs)
+        except Problem as problem:
+            raise explain_no_seller([problem], candidate.program) from None
+
+    def capture_widest(self, candidate: Candidate) -> Captured:
+        """The environment for a seller, with the project's widest root.
+
+        A probe sends this before any question, so outside folders count only once agreed to.
+        """
+        roots = [extra for extra in self._consent.proposed if extra.kind is ExtraKind.ROOT]
+        agreed = self._consent.find_scope([candidate.peer]).extras
+        return self.packages.capture(self._consent.make_scope([*roots, *agreed]), candidate.target)
+
+    def _list_needs(self) -> Iterator[Need]:
+        if self._consent.make_scope(()).list_outside_includes():
+            yield OUTSIDE_INCLUDES
+        if self.packages.tools:
+            yield Need(flag("--with"), "installs_tools")
+
+    def _probe(self, candidate: Candidate, probe: Probe) -> Candidate:
+        terms = self._job.probes.ask(candidate.seller, probe)
+        return _retarget(replace(candidate, terms=terms))
+
+    def _choose_system(self, candidate: Candidate, probe: Probe, needed: str) -> Candidate:
+        def seller_lacks() -> bool:
+            description = self.capture_widest(candidate).description
+            try:
+                self._probe(
+                    candidate, replace(probe, program=os.fsencode(needed), environment=description)
+                )
+            except Problem:
+                return True
+            return False
+
+        use, is_advised = self.system.choose(
+            candidate.bid, candidate.seller, candidate.terms, needed, seller_lacks
+        )
+        chosen = _retarget(replace(candidate, system=use, is_system_advised=is_advised))
+        if use and not self.system.has_python(use, self.capture_widest(chosen).description):
+            return candidate
+        return chosen
+
+    def _check_image(self, image: "JobImage", candidate: Candidate) -> None:
+        """An image that must go whole and cannot fit is refused before it is read."""
+        _raise(candidate.seller, vet_room(self._options, candidate.terms, image.source.least_bytes))
+        try:
+            image.open(candidate.target.machine)
+        except Problem as problem:
+            raise candidate.seller.make_problem(
+                problem.texts.detail, problem.texts.remedy
+            ) from None
+
+    def _may_come_with_tools(self, candidate: Candidate, program: str) -> bool:
+        """An index of conda does not list its packages' programs, so any tool may have one."""
+        if not self.packages.describe_tools(candidate.target):
+            return False
+        from econode.exec.place.toolchains import is_remembered  # slow to import
+
+        toolchain = find_toolchain(program)
+        if toolchain is None or toolchain.package in self.packages.list_tool_names():
+            return True
+        return not is_remembered(toolchain, self._consent)
+
+    def _bring_program(self, candidate: Candidate, probe: Probe) -> Candidate:
+        """Offer the program that a seller lacks. If it does not go, raise Problem with advice."""
+        from econode.exec.place.toolchains import offer_toolchain  # slow to import
+
+        program = os.fsdecode(probe.program)
+        toolchain = find_toolchain(program)
+        is_path = "/" in program or os.path.isfile(program)
+        if toolchain is None or is_path or not candidate.abilities.installs_tools:
+            lack = candidate.seller.make_problem(explain_lack(program, candidate.program))
+            raise self._advise_system(candidate, lack)
+        candidate = self._probe(candidate, replace(probe, program=b""))
+        try:
+            specs = offer_toolchain(self._job, toolchain, program, candidate)
+        except Problem as problem:
+            raise self._advise_system(candidate, problem) from None
+        self.packages.add_tools(specs)
+        return candidate
+
+    def _advise_system(self, candidate: Candidate, problem: Problem) -> Problem:
+        advice = make_advice(self._consent, [candidate]).give()
+        return problem.reword(detail=join("; ", (problem.texts.detail, advice)))
+
+
+def _raise(seller: Seller, objection: Objection | None) -> None:
+    if objection is not None:
+        raise seller.make_problem(*objection)
+
+
+def _retarget(candidate: Candidate) -> Candidate:
+    """The candidate with the target that its terms and its system give."""
+    target = read_target(candidate.bid.machine, candidate.terms)
+    if candidate.system is not None:  # the seller installs the packages, and this system runs
+        glibc = min(target.glibc, read_glibc() if any(read_glibc()) else target.glibc)
+        target = target._replace(stated_glibc=glibc, has_own_system=True)
+    return replace(candidate, target=target)

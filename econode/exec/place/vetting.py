@@ -1,0 +1,130 @@
+"""Decides from a bid and a probe's response whether a seller suits a command. It does no I/O."""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from econode.exec.describe.interfaces import is_set, mention
+from econode.exec.describe.options import OPTIONS, Options
+from econode.exec.display import format_bytes
+from econode.formats.commands.messages import Done
+from econode.formats.commands.revisions import SellerAbilities
+from econode.machine.platforms import MACHINE
+from econode.project.target import Target
+from econode.schemas.commands import CommandBid
+from econode.text.memory_sizes import format_memory_size
+from econode.text.quantities import format_count, render_duration
+from econode.text.wording import Text, flag
+
+
+class Objection(NamedTuple):
+    """Why a seller cannot run a command."""
+
+    reason: Text
+    remedy: Text = ""
+
+
+class Need(NamedTuple):
+    """The `subject` works only at a seller with this `ability`, a field of `SellerAbilities`."""
+
+    subject: Text
+    ability: str
+
+
+OUTSIDE_INCLUDES = Need(flag("--include") + " outside the project", "mounts_includes")
+
+
+def vet_seller(
+    options: Options,
+    bid: CommandBid,
+    terms: Done | None = None,
+    needs: Iterable[Need] = (),
+    description: bytes = b"",
+) -> Objection | None:
+    """Without `terms`, only the bid is judged.
+
+    `needs` are those that the options do not show, and `description` is that of the packages.
+    """
+    if obstacle := find_obstacle(bid, options.cores, options.memory_bytes):
+        return Objection(obstacle)
+    if terms is None:
+        return None
+    if objection := vet_release(terms, [*_list_needs(options), *needs]):
+        return objection
+    if (options.gpus or 0) > terms.gpus:
+        remedy = "its owner grants GPUs by `econode peers --grant NAME --gpu`"
+        return Objection(f"it gives you {format_count(terms.gpus, 'GPU')}", remedy)
+    if options.time_limit_s > terms.time_limit_s > 0:
+        limit = render_duration(1_000 * terms.time_limit_s)
+        return Objection(f"it stops a command after {limit}", "lower " + flag("--time"))
+    return vet_driver(terms, description) if options.gpus else None
+
+
+def vet_release(terms: Done, needs: Iterable[Need]) -> Objection | None:
+    abilities = SellerAbilities.from_revision(terms.revision)
+    for subject, ability in needs:
+        if not getattr(abilities, ability):
+            return Objection("its release is too old for " + subject + "; its owner can upgrade")
+    return None
+
+
+def vet_driver(terms: Done, description: bytes) -> Objection | None:
+    """Whether the described packages could not use the seller's GPU."""
+    if terms.cuda is None or not description:
+        return None
+    from econode.environments.cuda_needs import explain_cuda_mismatch  # slow to import
+
+    if (mismatch := explain_cuda_mismatch(description, terms.cuda)) is None:
+        return None
+    remedy = f"install a build for CUDA {terms.cuda[0]} here, or ask its owner for a newer driver"
+    return Objection(mismatch, remedy)
+
+
+def vet_room(options: Options, terms: Done, size: int) -> Objection | None:
+    """Whether an image of this size must go whole, and cannot fit."""
+    room = terms.room_bytes
+    if room is None or size <= room or not explain_whole_copy(options, terms):
+        return None
+    reason = f"it has room for {format_bytes(room)}, and the image has {format_bytes(size)}"
+    return Objection(reason, "have its owner free the disk or raise [storage] command_bytes_max")
+
+
+def _list_needs(options: Options) -> Iterator[Need]:
+    for field, option in OPTIONS.items():
+        if option.ability and is_set(options, field):
+            yield Need(mention(field), option.ability)
+    if options.idle_s:
+        yield Need(mention("idle_s"), "takes_steps")
+    if options.is_detached and options.after:
+        yield Need(flag("--after"), "runs_chains")
+    if options.is_detached and options.each is not None:
+        yield Need(flag("--each") + " with " + flag("--detach"), "runs_arrays")
+
+
+def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:
+    """Why a bid rules out a command of this size; empty if it does not."""
+    if bid.obstacle:
+        return bid.obstacle
+    if (cores or 1) > bid.cores:
+        return f"it shares only {format_count(bid.cores, 'core')}"
+    if memory_bytes > bid.memory_bytes:
+        return f"it gives a command at most {format_memory_size(bid.memory_bytes)}"
+    return ""
+
+
+def explain_whole_copy(options: Options, terms: Done) -> str:
+    """Why all of a system or image must go before the start; empty if it need not."""
+    return "the job is detached" if options.is_detached else terms.fuse_obstacle
+
+
+def read_target(machine: str, response: Done) -> Target:
+    """A seller's platform, from the processor in its bid and its response to a probe."""
+    return Target(
+        machine or MACHINE,
+        response.glibc,
+        response.has_gpu,
+        response.channels,
+        response.lacking,
+        response.cuda,
+        response.linux,
+        response.microarchitecture,
+    )

@@ -1,0 +1,38 @@
+"""Arranges the payment of a detached job, so that the user's machine may be off."""
+
+from collections.abc import Sequence
+
+from econode.exec import routes
+from econode.exec.job import OpenJob
+from econode.exec.pack.parcel import Parcel
+from econode.exec.place.candidates import make_advice
+from econode.folders.baseline import note_unfetched
+from econode.problem import Problem
+from econode.text.quantities import DAY_MS, format_count
+
+
+def arrange_absence(job: OpenJob, parcels: Sequence[Parcel], may_be_off: bool) -> None:
+    """Cover a detached job, say for how long, and print its id."""
+    link, display, short_id = job.link, job.display, job.short_id
+    history = parcels[0].shipment.project.history
+    note_unfetched(history, short_id)
+    make_advice(job.consent, [parcel.candidate for parcel in parcels]).save(history, short_id)
+    try:
+        cover = _describe_cover(link.call(routes.COVER, prefix=link.job).lasts_ms)
+        if job.options.budget is not None:
+            cover += ", within its budget"
+    except Problem as problem:  # the job goes on, so the user needs its id
+        cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
+    when = "now" if may_be_off else "until then, and once this job has begun"
+    display.print_status(f"this machine may be off {when}; {cover}")
+    display.print_status(f"later: `econode job logs {short_id}`, `econode job fetch {short_id}`")
+    display.note_state(None, is_running=True)
+    display.announce_detached(link.job)
+
+
+def _describe_cover(lasts_ms: int | None) -> str:
+    if lasts_ms is None or lasts_ms > 6.5 * DAY_MS:
+        return "the job is covered for a week"
+    minutes = lasts_ms // 60_000
+    span = format_count(minutes // 60, "hour") if minutes > 120 else format_count(minutes, "minute")
+    return f"the cover lasts only {span} at the full rate, and then the job may wait for you"

@@ -1,0 +1,72 @@
+"""Reads the `Site` of a project's command from its parcel, and from this machine."""
+
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
+from econode.exec.job import OpenJob
+from econode.exec.pack import includes
+from econode.exec.pack.environment import Environment
+from econode.exec.pack.parcel import Parcel
+from econode.exec.run.orders import Site, Zone, make_order
+from econode.folders.placing import UMASK
+from econode.formats.commands.messages import Order
+
+
+def order_parcel(
+    job: OpenJob, parcel: Parcel, argv: Sequence[str], variables: Mapping[str, str], **fields: Any
+) -> Order:
+    """Like `make_order`. It changes nothing, so the threads of a sweep need no lock."""
+    candidate = parcel.candidate
+    site = _read_site(job, parcel, argv)
+    job_id = bytes.fromhex(job.link.job)
+    return make_order(
+        job.options, job_id, candidate.bid, candidate.terms, site, argv, variables, **fields
+    )
+
+
+def _read_site(job: OpenJob, parcel: Parcel, argv: Sequence[str]) -> Site:
+    shipment, packed = parcel.shipment, parcel.environment
+    environment = replace(
+        packed,
+        variables=includes.list_cache_variables(shipment) | dict(packed.variables),
+        mounts=includes.list_mounts(shipment) + packed.mounts,
+    )
+    if shipment.scan.dependencies:
+        environment = _add_renv(job, parcel, argv, environment)
+    return Site(
+        shipment.scope.root,
+        environment,
+        _choose_zone(packed, job.options.variables),
+        shipment.baseline.terms.working_folder,
+        shipment.find_git_programs(),
+        UMASK & 0o077,
+    )
+
+
+def _add_renv(
+    job: OpenJob, parcel: Parcel, argv: Sequence[str], environment: Environment
+) -> Environment:
+    from econode.exec.pack import renv_library  # most projects never need it
+
+    libraries = renv_library.list_libraries(parcel.shipment)
+    entry_point = environment.entry_point
+    if libraries and parcel.candidate.system is None:
+        starts_r = renv_library.starts_r(tuple(map(os.fsencode, argv)))
+        if parcel.candidate.abilities.runs_images and starts_r:
+            entry_point += tuple(map(os.fsdecode, renv_library.make_guard(libraries)))
+        else:
+            job.display.print_status_once(renv_library.describe_risk(libraries))
+    variables = {**environment.variables, **renv_library.list_variables(libraries)}
+    return replace(environment, variables=variables, entry_point=entry_point)
+
+
+def _choose_zone(environment: Environment, typed: Mapping[str, str]) -> Zone:
+    wanted = {**os.environ, **environment.variables, **typed}.get("TZ")
+    name, rule = includes.read_time_zone(wanted)
+    if environment.has_file is None:  # this machine's system has this machine's zones
+        return Zone(name, "" if environment.system else rule)
+    has_zone = environment.has_file(b"usr/share/zoneinfo/" + os.fsencode(name))
+    return Zone(name if has_zone else rule or name, "")

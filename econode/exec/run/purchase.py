@@ -1,0 +1,102 @@
+"""Sends a single command's parcel to its seller, and buys the run."""
+
+import os
+from contextlib import suppress
+
+import msgspec
+
+from econode.exec import transfer
+from econode.exec.job import OpenJob
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Parcel
+from econode.exec.run import standard_input
+from econode.exec.run.orders import count_cores_to_buy
+from econode.exec.run.project_site import order_parcel
+from econode.exec.run.remote_command import RemoteCommand
+from econode.folders.project import FileChanged
+from econode.formats.commands.messages import Order
+
+_SCANS_MAX = 3
+
+
+class Upload(msgspec.Struct, frozen=True):
+    """A parcel at its seller, with the recipes of its two manifests."""
+
+    parcel: Parcel
+    manifest: bytes
+    included: bytes
+
+
+class Purchase(msgspec.Struct, frozen=True):
+    parcel: Parcel
+    order: Order
+    command: RemoteCommand
+
+
+def upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
+    """A file may change between the scan and its upload. The project is then scanned again."""
+    for _ in range(_SCANS_MAX - 1):
+        with suppress(FileChanged):
+            return _try_upload(job, packer, parcel)
+        parcel = packer.rescan(parcel)
+    return _try_upload(job, packer, parcel)
+
+
+def _try_upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
+    shipment, seller = parcel.shipment, parcel.candidate.seller
+    included = packer.upload_surroundings(parcel, seller)
+    may_enclose = parcel.candidate.abilities.stores_offered_chunks
+    history = shipment.project.history if may_enclose else None
+    source = shipment.open_unhashed_chunks
+    manifest = transfer.upload(seller, shipment.entries.values(), source, job.display, history)
+    return Upload(parcel, manifest, included)
+
+
+def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
+    """The baseline is saved first, so `econode job fetch` works even if this process is killed."""
+    options = job.options
+    shipment, candidate = sent.parcel.shipment, sent.parcel.candidate
+    has_input = not options.has_terminal and standard_input.has_input(job)
+    order = order_upload(job, sent, has_input, follows)
+    shipment.baseline.save(shipment.project.history, job.short_id)
+    if order.idle_s:
+        from econode.folders.workspace_files import note_workspace
+
+        note_workspace(shipment, job.short_id)
+    command = RemoteCommand(candidate.seller)
+    command.buy(order, count_cores_to_buy(options, candidate.bid, candidate.terms), options)
+    job.display.forward_signals(command.send_signal if candidate.abilities.takes_steps else None)
+    if not (options.is_detached or order.idle_s):
+        job.display.announce_attended(job.link.job)
+    return Purchase(sent.parcel, order, command)
+
+
+def order_upload(
+    job: OpenJob, sent: Upload, has_input: bool = False, follows: bool = False
+) -> Order:
+    """The order of a single command, with this process's streams."""
+    options = job.options
+    terminals = [] if options.is_detached else job.display.terminals
+    variables = {}
+    columns = rows = 0
+    if terminals:
+        variables["TERM"] = "dumb" if os.environ.get("TERM") == "dumb" else "xterm-256color"
+        columns, rows = os.get_terminal_size(terminals[0])
+    if options.has_terminal:
+        from econode.exec.run.terminal import read_size
+
+        rows, columns = read_size() or (0, 0)
+        variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
+    return order_parcel(
+        job,
+        sent.parcel,
+        options.argv,
+        variables,
+        manifests=(sent.manifest,),
+        included=sent.included,
+        follows=follows,
+        has_input=has_input,
+        terminals=tuple(terminals),
+        is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
+        size=(min(rows, 1_000), min(columns, 1_000)),
+    )

@@ -1,0 +1,149 @@
+"""Runs one command at the best seller, as if it ran here.
+
+A command goes to a second seller only after the first has confirmed its withdrawal, so it never
+runs at both.
+"""
+
+import threading
+import time
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+
+import msgspec
+
+from econode.exec.deliver.ending import INTERRUPTED_EXIT_CODE, deliver
+from econode.exec.job import OpenJob
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Cargo
+from econode.exec.place.auction import Ranking, Ties
+from econode.exec.place.candidates import Candidate
+from econode.exec.place.placer import Placer
+from econode.exec.place.ties import read_ties
+from econode.exec.run.announcement import announce_award
+from econode.exec.run.foreground import attend
+from econode.exec.run.purchase import Purchase, buy, upload
+from econode.exec.run.standard_input import forward_input
+from econode.formats.commands.queue_messages import Withdraw, Withdrawn
+from econode.problem import Problem
+
+if TYPE_CHECKING:
+    from econode.exec.chains.chain import Chain, PlannedChain
+
+_BID_SECONDS = 2.0
+
+
+class _Award(msgspec.Struct, frozen=True):
+    """A bought command, with the `ranking` that it has won and the `cargo` of its parcel."""
+
+    ranking: Ranking
+    cargo: Cargo
+    purchase: Purchase
+    chain: "PlannedChain | None"
+
+
+def run_single(job: OpenJob, placer: Placer, packer: Packer) -> int:
+    """Returns the exit code. Raises Problem."""
+    ports = None
+    with ExitStack() as cleanup:
+        with job.fail_on_error():
+            if job.options.ports:
+                from econode.exec.run.ports import Forwarder  # slow to import
+
+                ports = Forwarder(job.options.ports, cleanup)
+            award = _award(job, placer, packer)
+        if job.options.is_detached:
+            return _detach(job, placer, packer, award)
+        purchase = award.purchase
+        if ports is not None:
+            ports.start(purchase.command.seller, purchase.command.run)
+        if (ending := attend(job, purchase)) is None:
+            return INTERRUPTED_EXIT_CODE
+        packer.stop_supplying()
+        return deliver(job, packer, purchase, ending)
+
+
+def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:
+    chain = None
+    if job.options.after is not None:
+        from econode.exec.chains.predecessor import resolve_after  # slow to import
+
+        chain = resolve_after(job)
+    ties = read_ties(job, chain.find_seller() if chain else "")
+    ranking = job.auction.rank(ties)
+    winner = placer.choose(ranking.bids)
+    while True:
+        award = _buy_at(job, packer, ranking, winner, chain)
+        if job.options.is_detached:
+            return award
+        ties = ties._replace(project_bytes=award.cargo.size)
+        if (better := _wait_or_withdraw(job, placer, packer, award, ties)) is None:
+            return award
+        ranking, winner = better
+
+
+def _buy_at(
+    job: OpenJob, packer: Packer, ranking: Ranking, winner: Candidate, chain: "Chain | None"
+) -> _Award:
+    cargo = packer.pack([winner], chained_jobs=chain.predecessors if chain else ())
+    (parcel,) = cargo.parcels
+    job.probes.remember(cargo.shipment.project.history, winner.peer)
+    announce_award(job, ranking, parcel.candidate, starts_later=chain is not None)
+    sent = upload(job, packer, parcel)
+    planned = chain.plan(sent.parcel.shipment) if chain else None
+    purchase = buy(job, sent, follows=chain is not None)
+    return _Award(ranking, Cargo(sent.parcel.shipment, [sent.parcel]), purchase, planned)
+
+
+def _wait_or_withdraw(
+    job: OpenJob, placer: Placer, packer: Packer, award: _Award, ties: Ties
+) -> tuple[Ranking, Candidate] | None:
+    """Wait until the command leaves the queue. Returns the seller for which it was withdrawn."""
+    options, cargo, command = job.options, award.cargo, award.purchase.command
+    bid = award.purchase.parcel.candidate.bid
+    has_choice = options.on is None or "," in options.on
+    may_get_rival = has_choice and (len(award.ranking.bids) > 1 or bid.wait_s)
+    began_s = time.monotonic()
+    while may_get_rival and (progress := command.poll(None)).is_queued:
+        job.display.print_status_once(f"{command.seller.name}: {progress.phase}")
+        time.sleep(_BID_SECONDS)
+        try:
+            ranking = job.auction.rank(ties)
+            rivals = ranking.list_better(bid, time.monotonic() - began_s)
+            allowed = [x for x in rivals if packer.may_join(cargo, x.peer, options.is_confirmed)]
+            better = placer.choose(allowed, cargo.needs)
+        except Problem:  # nobody is better, or the own node restarts
+            continue
+        # The command may have got its turn since the poll. The seller then withdraws nothing.
+        if command.seller.ask(Withdraw((command.run,)), Withdrawn).runs:
+            job.display.print_status(f"it leaves the queue of {command.seller.name}")
+            return ranking, better
+    return None
+
+
+def _detach(job: OpenJob, placer: Placer, packer: Packer, award: _Award) -> int:
+    from econode.exec.run.absence import arrange_absence
+
+    command = award.purchase.command
+    try:
+        progress = command.poll(None)
+        # An empty pipe ties the job to no seller.
+        has_input = award.purchase.order.has_input and forward_input(
+            command, True, threading.Event()
+        )
+        may_be_off = award.chain is None or award.chain.announce()
+    except (Problem, KeyboardInterrupt) as error:
+        if isinstance(error, Problem):
+            job.report_abandoned(error.detail)
+        command.cancel()
+        raise
+    if progress.outcome is not None and progress.outcome.failure:
+        raise command.seller.make_problem(progress.outcome.failure)
+    if progress.is_queued and award.chain is None:
+        from econode.exec.run.spares import leave_spares
+
+        try:
+            leave_spares(job, placer, packer, award.ranking, award.cargo, bool(has_input))
+        except (Problem, OSError) as error:  # it is queued all the same, so the user needs its id
+            job.display.print_status(f"it stays in that queue: {error}")
+    arrange_absence(job, list(packer.parcels.values()), may_be_off)
+    return 0

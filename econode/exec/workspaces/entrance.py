@@ -1,0 +1,73 @@
+"""Enters a running job: for a step, or for `econode job shell`."""
+
+import os
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
+
+from econode.exec.deliver.earlier_command import find_project, find_running
+from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.link import Link
+from econode.exec.routes import SHOW
+from econode.exec.run.remote_command import (
+    RemoteCommand,
+)
+from econode.exec.run.remote_stream import RemoteStream, make_stream_number
+from econode.exec.workspaces.step import Step, StepOptions, run_attended
+from econode.folders.workspace_files import WorkspaceFiles, is_workspace
+from econode.formats.commands.revisions import SellerAbilities
+from econode.formats.commands.steps import INPUT_BYTES_MAX
+from econode.formats.commands.streams import Open
+from econode.schemas.jobs import JobShown
+
+
+def _takes_steps(command: RemoteCommand) -> bool:
+    return SellerAbilities.from_revision(command.revision).takes_steps
+
+
+def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> WorkspaceFiles | None:
+    """None unless the job is a workspace that this user has begun in a project."""
+    if (project := find_project(link, job)) is None:
+        return None
+    cleanup.callback(project.close)
+    short_id = shorten(job.id)
+    return WorkspaceFiles(project, short_id) if is_workspace(project, short_id) else None
+
+
+def run_inside(link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str]) -> int:
+    """Run a step on this process's own streams, and return its exit code."""
+    job = link.call(SHOW, prefix=prefix)
+    if not _takes_steps(command := find_running(link, job)):
+        raise command.seller.make_problem("its release is too old for steps; its owner can upgrade")
+    return _run_step(link, job, command, argv, variables)
+
+
+def _run_step(
+    link: Link,
+    job: JobShown,
+    command: RemoteCommand,
+    argv: Sequence[str],
+    variables: Mapping[str, str],
+) -> int:
+    has_input = not os.path.samestat(os.fstat(0), os.stat(os.devnull))
+    read_input = partial(os.read, 0, INPUT_BYTES_MAX) if has_input else None
+    options = StepOptions(argv, variables, read_input, is_merged=os.path.sameopenfile(1, 2))
+    with ExitStack() as cleanup:
+        step = Step(command, open_workspace_files(link, job, cleanup), link.display)
+        return run_attended(step, options, link.display, job.id)
+
+
+def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
+    from econode.exec.run.terminal import TerminalSession, read_size
+
+    job = link.call(SHOW, prefix=prefix)
+    command = find_running(link, job)
+    if argv and read_size() is None and _takes_steps(command):
+        return _run_step(link, job, command, argv, {})
+    words = tuple(map(os.fsencode, argv))
+    request = Open(command.run, make_stream_number(), argv=words, size=read_size())
+    try:
+        exit_code = TerminalSession(RemoteStream(command.seller, request), link.display).run()
+    finally:
+        link.display.reset_terminal()
+    return OWN_FAILURE_EXIT_CODE if exit_code is None else exit_code
