@@ -94,7 +94,7 @@ def _wants_json(arguments: Sequence[str]) -> bool:
 
 def _call_verb(arguments: list[str]) -> object:
     if arguments == ["status"]:  # skip the parser, which takes a third of the time
-        from node.commands.network import status
+        from node.commands.status.network import status
 
         note_home(arguments)
         status()

@@ -10,7 +10,7 @@ from node.features import FEATURES, GROUPS
 ROOT = Path(__file__).resolve().parent.parent
 FOLDER = ROOT / "node" / "features"
 EXCEPTIONS = {
-    "node/commands/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
+    "node/commands/ledgers/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
     "node/features/tasks/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
     "node/staff.py": {"auctions"},  # only a former name
     # Parts of `NodeClient` that earlier releases promised; new code uses `client.call`.

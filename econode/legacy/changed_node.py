@@ -49,7 +49,7 @@ rename_parameters(
 
 # --- commands -------------------------------------------------------------------------------------
 
-reorder_parameters("node.commands.backup:restore", "source key votes_are_current home json")
+reorder_parameters("node.commands.ledgers.backup:restore", "source key votes_are_current home json")
 reorder_parameters(
     "node.features.tasks.tasks.commands.plan:plan",
     "capability count budget deadline votes voters questions committee home json",
@@ -61,7 +61,7 @@ reorder_parameters(
     when=lambda args, _: 4 < len(args) < 8 and str(args[4] or "").strip("0123456789- "),
 )
 reorder_parameters(  # an older order: the second argument is a committee's name, not a PeerId
-    "node.commands.member:join",
+    "node.commands.governance.member:join",
     "bond committee home json",
     when=lambda args, _: 1 < len(args) < 5 and args[1] and "12D3KooW" not in args[1],
 )

@@ -8,31 +8,16 @@ from typing import Annotated, Any, cast
 
 import typer
 
-from node.commands import (
-    a2a,
-    committee,
-    completion,
-    config,
-    directory,
-    doctor,
-    genesis,
-    home,
-    mcp,
-    member,
-    network,
-    proof,
-    recovery,
-    relay,
-    reputation,
-    stake,
-    start,
-    token,
-    trace,
-    upgrade,
-)
+from node.commands import completion
+from node.commands.access import a2a, mcp, token
+from node.commands.admin import config, doctor, home, relay, start
 from node.commands.common import make_app
 from node.commands.copying import register_command_tree
+from node.commands.governance import committee, genesis, member, stake, upgrade
 from node.commands.group import Group
+from node.commands.ledgers import proof, recovery, trace
+from node.commands.peers import directory, reputation
+from node.commands.status import network
 from node.features import import_from_features
 from node.problem import Problem
 from node.version import get_version

@@ -13,7 +13,7 @@ import traceback
 from pathlib import Path
 
 import node.client.client
-import node.commands.home
+import node.commands.admin.home
 import node.home.config_file  # noqa: F401 - loaded once here, so that forks need not
 from node import cli
 from tests.api import fake_node

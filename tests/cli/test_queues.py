@@ -7,7 +7,8 @@ from msgspec.structs import replace
 
 from econode.formats.commands.queue_messages import QueueEntry
 from econode.schemas.commands import MachineQueue, QueuedJob, Queues
-from node.commands import asking, draining
+from node.commands import asking
+from node.commands.admin import shutdown
 from node.features.pooling.exec.routes import DRAIN
 from node.features.pooling.runs import selling
 from node.problem import Problem
@@ -33,31 +34,31 @@ def make_client(responses):
 def test_down_asks_only_a_person_and_only_about_started_commands(monkeypatch, capsys):
     monkeypatch.setattr(asking, "ask_yes", lambda _: False)
     monkeypatch.setattr(asking, "is_attended", lambda: False)
-    draining.confirm_stop(make_client([(RUNNING, WAITING)]), is_confirmed=False)
+    shutdown.confirm_stop(make_client([(RUNNING, WAITING)]), is_confirmed=False)
     kept, ended = capsys.readouterr().err.split("stopping ends 1 command")
     assert "77c0" in kept
     assert "3f9a  ann, running: make" in ended
     monkeypatch.setattr(asking, "is_attended", lambda: True)
-    draining.confirm_stop(make_client([(WAITING,)]), is_confirmed=False)
+    shutdown.confirm_stop(make_client([(WAITING,)]), is_confirmed=False)
     with pytest.raises(Problem, match="nothing was changed"):
-        draining.confirm_stop(make_client([(RUNNING,)]), is_confirmed=False)
+        shutdown.confirm_stop(make_client([(RUNNING,)]), is_confirmed=False)
 
 
 def test_an_older_node_can_be_stopped_but_not_drained():
     missing = Problem("not-found", "no such route", status=404)
-    draining.confirm_stop(make_client([missing]), is_confirmed=False)
+    shutdown.confirm_stop(make_client([missing]), is_confirmed=False)
     with pytest.raises(Problem, match="earlier release"):
-        draining.drain_queue(make_client([missing]))
+        shutdown.drain_queue(make_client([missing]))
 
 
 def test_a_drain_is_renewed_until_no_command_runs_or_ctrl_c(monkeypatch, capsys):
-    monkeypatch.setattr(draining, "_RENEW_SECONDS", 0)
+    monkeypatch.setattr(shutdown, "_RENEW_SECONDS", 0)
     responses = [*4 * [(RUNNING, WAITING)], (WAITING,)]
-    draining.drain_queue(make_client(responses))
+    shutdown.drain_queue(make_client(responses))
     assert responses == []
     assert capsys.readouterr().err.count("3f9a") == 1
     with pytest.raises(KeyboardInterrupt):
-        draining.drain_queue(make_client([(RUNNING,), KeyboardInterrupt()]))
+        shutdown.drain_queue(make_client([(RUNNING,), KeyboardInterrupt()]))
     assert "keeps running" in capsys.readouterr().err
 
 

@@ -3,7 +3,7 @@
 import pytest
 
 from identity.keys import compute_peer_id
-from node.commands.rights import grant_rights
+from node.commands.peers.rights import grant_rights
 from node.problem import Problem
 from tests.pbft.world import make_keys
 

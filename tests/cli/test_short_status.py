@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from econode.schemas.commands import MachineQueue, Queues
 from econode.schemas.jobs import JobPage, JobShown
-from node.commands import network
-from node.commands.prepaid import list_call_rows
+from node.commands.status import network
+from node.commands.status.prepaid import list_call_rows
 from node.features.pooling.exec.routes import QUEUES
 from node.features.pooling.partners.routes import POOL
 from node.features.pooling.partners.schemas import Pool, PoolMachine

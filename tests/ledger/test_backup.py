@@ -21,7 +21,7 @@ import typer
 from identity.keys import PrivateKey
 from node.audit.verify import verify_ledger
 from node.client.unanswered import Unanswered
-from node.commands import backup as commands
+from node.commands.ledgers import backup as commands
 from node.consensus.vote_log import VoteLog
 from node.feature import load_features
 from node.features.extras.actors.store import ActorStore

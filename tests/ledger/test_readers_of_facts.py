@@ -117,7 +117,7 @@ TRIED_ELSEWHERE = {
     "node/features/tasks/forecasts/outvoted.py:_is_paid_by": "a strike: features/forecasts/",
     "node/features/extras/cells/service.py:_find_revision": "an operation of this node's own",
     "node/api/committee_service.py:_describe_entry": "it only calls `describe_fact`",
-    "node/commands/member.py:describe_seat": "an operation of this node's own",
+    "node/commands/governance/member.py:describe_seat": "an operation of this node's own",
     "node/services/orders.py:order_fact": "an operation of this node's own",
     "node/services/orders.py:tell_fact": "an operation of this node's own",
     "node/api/node_service.py:_describe": "an operation of this node's own",

@@ -17,7 +17,7 @@ from econode.jobs.record import InputLocation
 from econode.machine.databases import Format, NewerFormat, open_database
 from econode.pool.results.cache import Cache
 from econode.problem import Problem
-from node.commands.a2a import _open_task_store
+from node.commands.access.a2a import _open_task_store
 from node.features.ledger.recovery import side_files
 from node.features.pooling.runs.store import RunStore
 from node.folders.chunk_store import ChunkStore, NewerStore

@@ -25,7 +25,7 @@ from devnet.soak.changes import type_command
 from devnet.soak.town import Node, make_process, wait_ready
 from node import file_stats
 from node.client.client import NodeClient, connect
-from node.commands.genesis import FREE_DEFAULT
+from node.commands.governance.genesis import FREE_DEFAULT
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.machine.files import write_atomic
 from node.problem import Problem

@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from node.commands.home import make_files
+from node.commands.admin.home import make_files
 from node.features.joining.invitations.commands import sharing
 from node.features.joining.invitations.commands.sharing import describe_sharing, settle_sharing
 from node.home import addresses

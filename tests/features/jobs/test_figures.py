@@ -6,7 +6,7 @@ import trio
 from econode.exec.display import describe_cost
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobCommand, JobOrder, JobReport
-from node.commands.short_status import list_jobs
+from node.commands.status.short_status import list_jobs
 from node.features.tasks.jobs.commands import _describe, _render_list
 from node.features.tasks.jobs.machines import MachineUsage
 from node.features.tasks.jobs.store import Job, JobRecord

@@ -8,8 +8,9 @@ from hypothesis import strategies as st
 
 from econode.text.json_text import can_be_seen
 from identity.keys import PrivateKey, compute_peer_id
-from node.commands import accounts, machines, naming
+from node.commands import accounts, naming
 from node.commands.common import render_pairs, render_table, shorten
+from node.commands.peers import machines
 from node.commands.reading import read_owned, read_peer, read_peers, read_subject
 from node.features.joining.machines.schemas import OwnMachine, OwnMachines
 from node.features.joining.names.service import _decode_claims

@@ -13,7 +13,7 @@ from typer.testing import CliRunner
 from econode.machine import numeric_profile
 from econode.selling.calling import RunFailed
 from identity.keys import PrivateKey, compute_peer_id
-from node.commands.config import app
+from node.commands.admin.config import app
 from node.home.built_in import FILE_STATS, NATIVE, add_offers, list_new_offers
 from node.home.capability import InvalidCapability, make_spec
 from node.home.config_file import load_config

@@ -34,7 +34,7 @@ def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
 
 
 def _render(listing: "Tabs") -> list[str]:
-    from node.commands.prepaid import list_call_rows
+    from node.commands.status.prepaid import list_call_rows
 
     head = ("role", "peer", "calls", "used", "unspent", "paid out", "under way")
     rows = [

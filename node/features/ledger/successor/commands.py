@@ -15,7 +15,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.commands.genesis import AddressOption, find_own_identity
+from node.commands.governance.genesis import AddressOption, find_own_identity
 from node.machine.local_time import tell_day
 from node.problem import Problem
 

@@ -207,7 +207,7 @@ def _change(
 ) -> None:
     from node.client.client import connect
     from node.commands.running import find_node
-    from node.commands.sharing_words import describe_limits, describe_state
+    from node.commands.status.sharing_words import describe_limits, describe_state
     from node.features.joining.invitations.commands.roles import keep_bond
     from node.features.joining.invitations.commands.sharing import serves_only_own
     from node.features.pooling.sharing import routes

@@ -4,9 +4,9 @@ import logging
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from node.commands.admin.home import choose_listening, make_files, put_genesis
 from node.commands.asking import is_attended
 from node.commands.common import hint
-from node.commands.home import choose_listening, make_files, put_genesis
 from node.features.joining.invitations.commands.opening import settle_stun
 from node.features.joining.invitations.commands.replying import prepare_reply, tell_reply
 from node.features.joining.invitations.commands.roles import name_after_machine

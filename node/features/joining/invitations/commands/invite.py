@@ -19,7 +19,7 @@ from node.commands.common import (
     render_table,
     show,
 )
-from node.commands.member import confirm_growth
+from node.commands.governance.member import confirm_growth
 from node.features.joining.invitations.commands.mine import (
     USES,
     InviteMineOption,

@@ -8,6 +8,11 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
+from node.commands.admin.home import (
+    ListenOption,
+    avoid_busy_port,
+    describe_home,
+)
 from node.commands.common import (
     BuyersOption,
     HomeOption,
@@ -18,11 +23,6 @@ from node.commands.common import (
     show,
 )
 from node.commands.empty import CheckedVerb
-from node.commands.home import (
-    ListenOption,
-    avoid_busy_port,
-    describe_home,
-)
 from node.features.joining.invitations.commands.entering import enter
 from node.features.joining.invitations.commands.mine import JoinMineOption, check_mine, settle_mine
 from node.features.joining.invitations.commands.opening import (

@@ -6,8 +6,8 @@ to tell a node that the others have moved. The home is the node's data directory
 """
 
 from identity.keys import compute_peer_id
+from node.commands.admin.home import describe_home
 from node.commands.common import hint, show
-from node.commands.home import describe_home
 from node.features.joining.invitations.commands.replying import prepare_reply, tell_reply
 from node.home.contacts import KeptContact, add_contacts
 from node.home.folder import Home

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, TypeVar
 
 from econode.text.quantities import format_count
 from node.commands.common import hint
-from node.commands.member import describe_seat
+from node.commands.governance.member import describe_seat
 from node.machine.engines import find_bridged
 from node.machine.interrupts import has_terminal
 

@@ -124,7 +124,7 @@ def _down(
 
 def _stop(home: "Home", *, drains: bool, is_confirmed: bool) -> bool:
     """Stop the home's node, and wait until it has closed its files. False if none was running."""
-    from node.commands.draining import confirm_stop, drain_queue
+    from node.commands.admin.shutdown import confirm_stop, drain_queue
     from node.commands.running import find_node, is_free
 
     if (client := find_node(home)) is None:

@@ -97,7 +97,7 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
 def share_with_own(home: "Home") -> None:
     """Offer functions and commands to the owner's machines, unless config.toml has an offer: each
     offer serves them. The caller must not hold the home's lock. Raises Problem."""
-    from node.commands.partners import reload_sharing
+    from node.commands.peers.partners import reload_sharing
 
     if _list_function_offers(home):
         return

@@ -6,8 +6,8 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
+from node.commands.admin.home import close_to_group, load_for_start, run_home
 from node.commands.common import hint
-from node.commands.home import close_to_group, load_for_start, run_home
 from node.features.joining.invitations.commands.opening import tell_opening
 from node.features.joining.invitations.commands.roles import (
     keep_bond,

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from node.commands.common import BuyersOption, HomeOption, JsonOption, hint, open_home, show
-from node.commands.first_start import prepare
-from node.commands.genesis import found_network
-from node.commands.home import (
+from node.commands.admin.first_start import prepare
+from node.commands.admin.home import (
     ListenOption,
     avoid_busy_port,
     choose_listening,
     describe_home,
     make_files,
 )
+from node.commands.common import BuyersOption, HomeOption, JsonOption, hint, open_home, show
+from node.commands.governance.genesis import found_network
 from node.features.joining.invitations.commands.opening import (
     OpenPortOption,
     StunOption,

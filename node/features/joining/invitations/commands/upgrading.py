@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from node.commands.asking import ask_with_timeout, is_attended
 from node.commands.common import hint
-from node.commands.upgrade import hint_partners
+from node.commands.governance.upgrade import hint_partners
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

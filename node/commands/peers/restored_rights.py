@@ -4,8 +4,8 @@ from pathlib import Path
 
 from node.commands.asking import confirm
 from node.commands.common import hint, open_home
-from node.commands.partners import reload_sharing
-from node.commands.rights import show_rights
+from node.commands.peers.partners import reload_sharing
+from node.commands.peers.rights import show_rights
 from node.features.pooling.sharing.unconfirmed import list_named_buyers
 from node.home.config_file import load_config
 

@@ -14,7 +14,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
-from node.commands.ledger import app
+from node.commands.ledgers.ledger import app
 from node.commands.reading import read_peer
 
 FileArgument = Annotated[Path, typer.Argument(metavar="FILE", help="The export file.")]

@@ -7,7 +7,7 @@ from urllib.parse import urlsplit
 import typer
 
 from econode.text.quantities import DAY_MS, Unclear, read_whole, tidy
-from node.commands.agent_settings import AGENTS, AgentName, ModelEndpoint
+from node.commands.access.agent_settings import AGENTS, AgentName, ModelEndpoint
 from node.commands.common import (
     HomeOption,
     JsonOption,

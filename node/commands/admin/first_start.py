@@ -8,8 +8,8 @@ import os
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from node.commands.admin.home import close_to_group, make_files, put_genesis
 from node.commands.common import hint
-from node.commands.home import close_to_group, make_files, put_genesis
 from node.features.joining.invitations.commands.join import enter, read_invitation
 from node.features.joining.invitations.commands.mine import check_mine
 from node.features.joining.invitations.commands.roles import name_after_machine

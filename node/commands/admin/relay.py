@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from node.commands.admin.home import ListenOption, choose_listening, make_files
 from node.commands.common import HomeOption, JsonOption, hint, open_home, show
-from node.commands.home import ListenOption, choose_listening, make_files
 from node.problem import Problem
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ import typer
 from econode.project.secret_folders import describe_secrets, is_in_key_folder
 from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
-from node.commands.partners import check_other, store_sharing
+from node.commands.peers.partners import check_other, store_sharing
 from node.features.joining.machines.file import read_machines
 from node.features.joining.machines.rights import apply_roster, list_other_machines
 from node.features.pooling.sharing.unconfirmed import NOTICE

@@ -6,8 +6,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from econode.legacy import find_former
-from node.commands.archive import app
 from node.commands.common import (
     MAIN,
     HomeOption,
@@ -18,6 +16,7 @@ from node.commands.common import (
     render_pairs,
     show,
 )
+from node.commands.ledgers.archive import app
 from node.commands.progress import show_progress
 
 if TYPE_CHECKING:
@@ -362,7 +361,3 @@ def _render(document: dict[str, Any]) -> list[str]:
     if document["left_out"]:
         pairs.append(("left out", ", ".join(document["left_out"])))
     return render_pairs(pairs)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

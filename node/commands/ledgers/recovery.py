@@ -7,7 +7,6 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from node.commands.asking import YesOption, confirm
-from node.commands.backup import app
 from node.commands.common import (
     MAIN,
     CommitteeOption,
@@ -20,6 +19,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.ledgers.backup import app
 from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:

@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from econode.legacy import find_former
 from node.commands.common import (
     HomeOption,
     JsonOption,
@@ -339,7 +338,3 @@ def _check_runnable(home: "Home", config: "Config") -> None:
 def register(app: typer.Typer) -> None:
     app.command("init")(init)
     app.command("id")(show_id)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -262,7 +262,7 @@ def leave(
     Example:
       econode member leave
     """
-    from node.commands.machines import hand_over
+    from node.commands.peers.machines import hand_over
     from node.problem import Problem
 
     with open_client(home, committee) as client:

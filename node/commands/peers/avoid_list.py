@@ -4,7 +4,7 @@ from pathlib import Path
 
 from node.commands.common import hint, open_home, show
 from node.commands.naming import name_end
-from node.commands.partners import check_other, store_sharing
+from node.commands.peers.partners import check_other, store_sharing
 from node.home.config_file import load_config
 from node.home.config_sharing import LIST_ENTRIES_MAX
 from node.problem import Problem

@@ -10,7 +10,7 @@ from node.commands.common import shorten
 from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
 from node.commands.queues import count_commands, fetch_queues, summarise_job
-from node.commands.sharing_words import describe_state
+from node.commands.status.sharing_words import describe_state
 from node.features.pooling.partners import routes
 from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.features.tasks.jobs import routes as job_routes

@@ -53,7 +53,7 @@ def status(
         work = None
         queue_rows = []
         if state.partners and not json:
-            from node.commands import short_status
+            from node.commands.status import short_status
 
             queue_rows = short_status.fetch_queue_rows(client)
             work = short_status.fetch_work(client)
@@ -130,7 +130,7 @@ def _list_details(state: "Status", path: Path) -> list[tuple[str, str]]:
 
 def _list_sharing(state: "Status") -> list[tuple[str, str]]:
     """The status rows on partners and sharing. A node of an earlier release reports neither."""
-    from node.commands.sharing_words import describe_state, list_partners
+    from node.commands.status.sharing_words import describe_state, list_partners
 
     partners = list_partners(state.partners) if state.partners else []
     if state.sharing:
@@ -139,7 +139,7 @@ def _list_sharing(state: "Status") -> list[tuple[str, str]]:
 
 
 def _list_calls(state: "Status") -> list[tuple[str, str]]:
-    from node.commands.prepaid import list_call_rows
+    from node.commands.status.prepaid import list_call_rows
 
     partners = state.partners.partners if state.partners else ()
     return list_call_rows(state.prepaid, {partner.peer_id: partner.name for partner in partners})
@@ -318,7 +318,7 @@ def peers(
       econode peers --block PEERID --with-invited
       econode peers --grant PEERID --free
     """
-    from node.commands import avoiding, confirming, machines, partners
+    from node.commands.peers import avoid_list, machines, partners, restored_rights
 
     flags = {"free": free, "network": network, "gpu": gpu, "index": index}
     granted = [key for key, is_on in flags.items() if is_on]
@@ -336,15 +336,15 @@ def peers(
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
     elif avoid is not None:
-        avoiding.avoid_seller(avoid, home, json)
+        avoid_list.avoid_seller(avoid, home, json)
     elif unavoid is not None:
-        avoiding.unavoid_seller(unavoid, home, json)
+        avoid_list.unavoid_seller(unavoid, home, json)
     elif remove is not None:
         machines.remove_machine(remove, home, json)
     elif reinstate is not None:
         machines.reinstate_machine(reinstate, home, json)
     elif confirm:
-        confirming.confirm_rights(home, json)
+        restored_rights.confirm_rights(home, json)
     elif mine:
         machines.show_machines(home, json)
     elif usage:
@@ -366,7 +366,7 @@ def _change_rights(
     home: Path | None,
     json: bool,
 ) -> None:
-    from node.commands import rights
+    from node.commands.peers import rights
 
     if grant_to:
         rights.grant_rights(grant_to, keys, folders, home, json)
@@ -379,7 +379,7 @@ def _change_rights(
 def _show_peers(home: Path | None, json: bool) -> None:
     import msgspec
 
-    from node.commands.standings import fetch_standings, render_standings
+    from node.commands.peers.standings import fetch_standings, render_standings
 
     with open_client(home) as client:
         listing = client.peers()

@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
+from node.commands.admin.first_start import prepare
+from node.commands.admin.home import load_for_start, run_home
 from node.commands.common import HomeOption, JsonOption, open_home, show
-from node.commands.first_start import prepare
-from node.commands.home import load_for_start, run_home
 
 
 def start(

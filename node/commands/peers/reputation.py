@@ -19,8 +19,8 @@ from node.commands.common import (
     shorten,
     show,
 )
+from node.commands.peers.standings import fetch_standings, render_opinions, render_standings
 from node.commands.reading import read_peer_part, resolve_peer
-from node.commands.standings import fetch_standings, render_opinions, render_standings
 from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, Score, ScorePeriod
 
 if TYPE_CHECKING:

@@ -1,0 +1,3 @@
+"""The commands for a network's committees, members, rules and deposits: `genesis`, `committee`,
+`member`, `upgrade` and `stake`.
+"""
