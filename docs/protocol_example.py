@@ -13,7 +13,7 @@ TARGET = ROOT / "docs" / "spec" / "protocol.md"
 BEGIN, END = "<!-- example: docs/protocol_example.py -->\n", "<!-- end of example -->"
 sys.path.insert(0, str(ROOT))
 
-from devnet.vectors.places import CREATED_MS, GENESIS, MEMBERS  # noqa: E402
+from devnet.vectors.fixtures.places import CREATED_MS, GENESIS, MEMBERS  # noqa: E402
 from identity import envelope, keys, schema  # noqa: E402
 from identity.envelope import Context  # noqa: E402
 from protocols.economy.operations.operation import Operation, Transfer  # noqa: E402

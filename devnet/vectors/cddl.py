@@ -18,8 +18,8 @@ from crdt.direct_reputation import WorkSummary
 from crdt.facts import AnyFact
 from crdt.items import AnyItem
 from crdt.reputation import ReputationRow
-from devnet.vectors.kinds import FORMER_RULES, describe, list_kinds
-from devnet.vectors.sample import U63_MAX
+from devnet.vectors.fixtures.kinds import FORMER_RULES, describe, list_kinds
+from devnet.vectors.fixtures.sample import U63_MAX
 from protocols.archive import AnyRecord
 from protocols.auction.result_file import ResultFile
 from protocols.briefs.content import Brief, HistoryPage, MemberAnswer

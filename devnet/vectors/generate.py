@@ -7,12 +7,11 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.vectors import (
+from devnet.vectors.form import FORMAT, VERSION, InvalidVectors, VectorFile, encode_file, read_json
+from devnet.vectors.generators import (
     auction_results,
     commands,
-    consensus_traces,
     contradictions,
-    economy_traces,
     epoch_changes,
     file_proofs,
     operation_steps,
@@ -25,8 +24,8 @@ from devnet.vectors import (
     steps,
     view_changes,
 )
-from devnet.vectors.form import FORMAT, VERSION, InvalidVectors, VectorFile, encode_file, read_json
-from devnet.vectors.trace_form import TRACE_PREFIX, Trace, encode_trace
+from devnet.vectors.traces import consensus_traces, economy_traces
+from devnet.vectors.traces.trace_form import TRACE_PREFIX, Trace, encode_trace
 from node.machine.installation import find_shared
 
 MANIFEST = "manifest.json"

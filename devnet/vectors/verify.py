@@ -6,8 +6,7 @@ from pathlib import Path
 
 import msgspec
 
-from devnet.vectors import consensus_traces, economy_traces
-from devnet.vectors.check import Refused, run_check
+from devnet.vectors.checks.check import Refused, run_check
 from devnet.vectors.form import (
     FILES_MAX,
     InvalidVectors,
@@ -17,7 +16,8 @@ from devnet.vectors.form import (
     read_bytes,
 )
 from devnet.vectors.generate import MANIFEST, SCHEMA, read_manifest
-from devnet.vectors.trace_form import TRACE_PREFIX, EconomyTrace, Trace, decode_trace
+from devnet.vectors.traces import consensus_traces, economy_traces
+from devnet.vectors.traces.trace_form import TRACE_PREFIX, EconomyTrace, Trace, decode_trace
 
 FAILURES_SHOWN_MAX = 100
 

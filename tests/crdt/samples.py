@@ -7,7 +7,7 @@ from typing import get_args
 import msgspec
 
 from crdt.facts import AnyFact, Fact
-from devnet.vectors.sample import Sampler, Size
+from devnet.vectors.fixtures.sample import Sampler, Size
 from identity import schema
 
 KINDS = get_args(AnyFact)

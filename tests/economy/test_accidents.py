@@ -7,12 +7,12 @@ import pytest
 from crdt import facts
 from crdt.directory import Directory
 from crdt.facts.tasks import Meter
-from devnet.vectors import accidents
-from devnet.vectors.economy_traces import ALL_STORIES
-from devnet.vectors.places import CREATED_MS
-from devnet.vectors.rare_stories import RARE_STORIES
-from devnet.vectors.stories import RIGHT
-from devnet.vectors.village import OFFERED, SECOND_PRICE, Village, list_tags
+from devnet.vectors.fixtures.places import CREATED_MS
+from devnet.vectors.scenarios import accidents
+from devnet.vectors.scenarios.rare_stories import RARE_STORIES
+from devnet.vectors.scenarios.stories import RIGHT
+from devnet.vectors.scenarios.village import OFFERED, SECOND_PRICE, Village, list_tags
+from devnet.vectors.traces.economy_traces import ALL_STORIES
 from identity.sealing import BOX_BYTES
 from node.agents.supply import read_supply
 from protocols.agents.meters import add_default_run_time
@@ -203,7 +203,7 @@ def list_numbers(value):
 def test_no_time_of_the_wrong_year_stays_in_the_state(story, monkeypatch):
     """Each story runs a century late, and the time is set back in a copy of each of its states."""
     wrong_ms = CREATED_MS + 100 * YEAR_MS
-    monkeypatch.setattr("devnet.vectors.village.CREATED_MS", wrong_ms)
+    monkeypatch.setattr("devnet.vectors.scenarios.village.CREATED_MS", wrong_ms)
     monkeypatch.setattr(outages, "PULSE_MS_MAX", YEAR_MS)
     with Village.under_version(8):
         village = story()

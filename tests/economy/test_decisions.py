@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from crdt.facts import COMMON, Rejected
 from crdt.facts.amendments import AllowancePaid, AllowanceTerms, Amendment, NewValue
 from crdt.facts.polls import PollEnded, PollTerms
-from devnet.vectors import decisions
-from devnet.vectors.village import Village
+from devnet.vectors.scenarios import decisions
+from devnet.vectors.scenarios.village import Village
 from identity.errors import InvalidSchema
 from protocols.agents.ballots import decode_ballot, encode_ballot
 from protocols.agents.standing_consent import DAY_MS, choose_consent

@@ -7,8 +7,8 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from devnet.vectors.stories import RIGHT
-from devnet.vectors.village import SERVICE
+from devnet.vectors.scenarios.stories import RIGHT
+from devnet.vectors.scenarios.village import SERVICE
 from econode.formats.file_list import NamedFile, encode_with_files
 from node.agents.findings import Finder
 from node.replication.file_transfers import FileUnavailable

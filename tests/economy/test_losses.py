@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from crdt.facts import Awarded, BiddingOpened, KeyGiven, Outvoted, Rejected, Settled, TaskEnded
-from devnet.vectors import payments
-from devnet.vectors.village import RUNNING
+from devnet.vectors.scenarios import payments
+from devnet.vectors.scenarios.village import RUNNING
 from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity import cbor
 from identity.sealing import BOX_BYTES

@@ -3,8 +3,8 @@
 import pytest
 import trio
 
-from devnet.vectors.operation_steps import ALL_STORIES
-from devnet.vectors.village import BATCH_MS, RUNNING, Village, list_tags
+from devnet.vectors.generators.operation_steps import ALL_STORIES
+from devnet.vectors.scenarios.village import BATCH_MS, RUNNING, Village, list_tags
 from node.agents import runs
 from node.work.patience import move_on_when_due
 from protocols.agents.attendance import Attendance

@@ -9,7 +9,7 @@ from crdt.facts.tasks import Meter
 from devnet.sim.market import times
 from devnet.sim.market.referee.fold import Breach
 from devnet.sim.market.times import CHEATS, Cheat, TimedMarket, run_cheat
-from devnet.vectors import payments
+from devnet.vectors.scenarios import payments
 from identity.errors import InvalidSchema
 from protocols.agents import meters
 from protocols.agents.quotes import compute_max_cost

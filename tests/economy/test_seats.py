@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from crdt.facts import Rejected
 from crdt.facts.amendments import Amendment, NewValue
-from devnet.vectors.places import make_key
-from devnet.vectors.village import Village
+from devnet.vectors.fixtures.places import make_key
+from devnet.vectors.scenarios.village import Village
 from identity.errors import InvalidSchema
 from protocols.agents.attendance import DAY_MS, SHORT_ABSENCE_MS, SILENT_MS, Attendance
 from protocols.agents.seating import Observer, VotePacer, choose_operation

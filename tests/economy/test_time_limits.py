@@ -8,8 +8,16 @@ from crdt.facts import KeyWithheld, Metered, OfferedQuote, Settled, decode_fact,
 from crdt.facts.samples import encode_item_set
 from crdt.facts.tasks import Meter
 from crdt.log import compute_root
-from devnet.vectors.places import digest
-from devnet.vectors.village import OFFERED, PACK, RUNNING, SECOND_PRICE, SERVED, SERVICE, Village
+from devnet.vectors.fixtures.places import digest
+from devnet.vectors.scenarios.village import (
+    OFFERED,
+    PACK,
+    RUNNING,
+    SECOND_PRICE,
+    SERVED,
+    SERVICE,
+    Village,
+)
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from identity.schema import U63_MAX
 from protocols.agents.packs import encode_pack_output

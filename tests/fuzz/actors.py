@@ -3,7 +3,7 @@
 from contextlib import suppress
 from typing import get_args
 
-from devnet.vectors.places import CLIENT, NETWORK
+from devnet.vectors.fixtures.places import CLIENT, NETWORK
 from identity import schema
 from identity.errors import InvalidBytes
 from node.links.framing import cut_frames

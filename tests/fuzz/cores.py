@@ -11,9 +11,9 @@ from crdt.antientropy import AntiEntropy
 from crdt.directory import Directory
 from crdt.exchange import AntiEntropyMessage
 from crdt.replica import Change
-from devnet.vectors.consensus_traces import GENESIS, HERO
-from devnet.vectors.party import Party
-from devnet.vectors.places import CLIENT, MEMBERS
+from devnet.vectors.fixtures.places import CLIENT, MEMBERS
+from devnet.vectors.traces.consensus_traces import GENESIS, HERO
+from devnet.vectors.traces.party import Party
 from identity.errors import InvalidBytes
 from node.links.framing import FrameSplitter
 from protocols.blob_messages import CHUNK_BYTES, Action, Answer, Complete, Lookup, Measure, Read

@@ -7,10 +7,10 @@ from functools import cache, partial
 
 from devnet.sim.market.crowd import Crowd
 from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
-from devnet.vectors.check_cases import load_request, read_genesis
-from devnet.vectors.kinds import list_kinds
-from devnet.vectors.places import CLIENT, MEMBERS, Seal
-from devnet.vectors.stories import drawn_bidders, needs
+from devnet.vectors.checks.check_cases import load_request, read_genesis
+from devnet.vectors.fixtures.kinds import list_kinds
+from devnet.vectors.fixtures.places import CLIENT, MEMBERS, Seal
+from devnet.vectors.scenarios.stories import drawn_bidders, needs
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey

@@ -21,7 +21,7 @@ from libp2p.stream_muxer.yamux.yamux import DEFAULT_WINDOW_SIZE, HEADER_SIZE
 from multiaddr import Multiaddr
 from zeroconf import DNSIncoming
 
-from devnet.vectors.places import CLIENT
+from devnet.vectors.fixtures.places import CLIENT
 from identity.errors import InvalidBytes
 from node.home.addresses import is_websocket, parse_websocket
 from node.links import gossip, gossip_control, libp2p_shims

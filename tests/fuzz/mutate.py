@@ -11,7 +11,7 @@ from collections.abc import Sequence
 from functools import lru_cache
 from typing import Any
 
-from devnet.vectors.places import CLIENT, MEMBERS, STRANGER
+from devnet.vectors.fixtures.places import CLIENT, MEMBERS, STRANGER
 from identity import cbor, envelope
 from identity.envelope import Context
 from identity.errors import EconodeError

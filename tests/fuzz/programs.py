@@ -11,7 +11,7 @@ from pathlib import Path
 import msgspec
 import zstandard
 
-from devnet.vectors.commands import CASES
+from devnet.vectors.generators.commands import CASES
 from econode.exec.checks.files import FileDiffer
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key

@@ -5,10 +5,10 @@ from functools import cache
 from crdt import log
 from crdt.facts import EpochBegan, encode_fact
 from crdt.heads import get_head
-from devnet.vectors.consensus_traces import GENESIS, HERO, PLACE, seal
-from devnet.vectors.party import Party
-from devnet.vectors.places import MEMBER_KEYS, MEMBERS
-from devnet.vectors.trace_form import ConsensusTrace, MemberStep
+from devnet.vectors.fixtures.places import MEMBER_KEYS, MEMBERS
+from devnet.vectors.traces.consensus_traces import GENESIS, HERO, PLACE, seal
+from devnet.vectors.traces.party import Party
+from devnet.vectors.traces.trace_form import ConsensusTrace, MemberStep
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context

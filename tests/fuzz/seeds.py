@@ -28,8 +28,8 @@ from libp2p.utils.varint import encode_varint_prefixed
 from multiaddr import Multiaddr
 
 from crdt.facts.votes import VoteTerms
-from devnet.vectors.places import CLIENT, FIRST, GENESIS, MEMBERS, NETWORK
-from devnet.vectors.trace_form import ConsensusTrace
+from devnet.vectors.fixtures.places import CLIENT, FIRST, GENESIS, MEMBERS, NETWORK
+from devnet.vectors.traces.trace_form import ConsensusTrace
 from identity import envelope, schema, sealing
 from identity.certificate import Certificate
 from identity.envelope import Context

@@ -3,8 +3,8 @@
 from functools import cache
 
 from crdt.facts import EpochBegan
-from devnet.vectors.places import Seal
-from devnet.vectors.successors import make_predecessor
+from devnet.vectors.fixtures.places import Seal
+from devnet.vectors.scenarios.successors import make_predecessor
 from identity import schema
 from protocols.light_state import StateBundle
 from protocols.messages import (

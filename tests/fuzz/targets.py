@@ -24,10 +24,10 @@ from libp2p.io.exceptions import ConnectionClosedError
 from crdt.direct_reputation import decode_summary
 from crdt.facts.tasks import FileRef
 from crdt.facts.votes import PPM, VoteTerms
-from devnet.vectors import check
-from devnet.vectors.check import CHECKS
-from devnet.vectors.consensus_traces import PLACE as TRACED
-from devnet.vectors.places import CLIENT, FIRST, NETWORK
+from devnet.vectors.checks import check
+from devnet.vectors.checks.check import CHECKS
+from devnet.vectors.fixtures.places import CLIENT, FIRST, NETWORK
+from devnet.vectors.traces.consensus_traces import PLACE as TRACED
 from econode import values
 from econode.environments.description import decode_description, decode_variables
 from econode.errors import Error

@@ -4,7 +4,7 @@ from functools import cache
 from pathlib import Path
 
 from devnet.vectors.form import VectorFile, decode_file
-from devnet.vectors.trace_form import Trace, decode_trace
+from devnet.vectors.traces.trace_form import Trace, decode_trace
 
 VECTORS = Path(__file__).resolve().parent.parent / "vectors"
 

@@ -5,7 +5,7 @@ import hashlib
 import pytest
 from nacl import bindings
 
-from devnet.vectors import curve
+from devnet.vectors.fixtures import curve
 from identity import keys
 from identity.errors import InvalidSignature
 

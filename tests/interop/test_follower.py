@@ -11,7 +11,7 @@ import pytest
 
 import econode
 from crdt.facts import decode_fact
-from devnet.vectors.village import list_tags
+from devnet.vectors.scenarios.village import list_tags
 from node.home.config import Capability
 from protocols.archive import BatchRecord, RecordWriter, read_records
 from protocols.genesis import Parameters

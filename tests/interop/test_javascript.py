@@ -8,10 +8,10 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from devnet.vectors.check import Refused, run_check
-from devnet.vectors.draft import Draft, make_file
+from devnet.vectors.checks.check import Refused, run_check
+from devnet.vectors.fixtures.kinds import list_kinds
 from devnet.vectors.form import VectorFile, encode_file
-from devnet.vectors.kinds import list_kinds
+from devnet.vectors.generators.draft import Draft, make_file
 from devnet.vectors.verify import read_folder
 from identity import cbor, keys
 from identity.errors import InvalidSignature

@@ -14,7 +14,7 @@ from cddl_verifier import Validator
 
 from crdt.facts import AnyFact
 from devnet.vectors.cddl import TARGET, generate, list_rules
-from devnet.vectors.trace_form import BatchStep
+from devnet.vectors.traces.trace_form import BatchStep
 from devnet.vectors.verify import read_folder, read_traces
 from identity import cbor, envelope
 from protocols.messages import FRAME_BYTES_MAX

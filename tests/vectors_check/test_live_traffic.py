@@ -13,7 +13,7 @@ from cddl_verifier import Validator
 
 from devnet.sim.statements import list_statements
 from devnet.vectors.cddl import TARGET
-from devnet.vectors.kinds import list_kinds
+from devnet.vectors.fixtures.kinds import list_kinds
 from identity import envelope
 from node.links.framing import FrameSplitter
 from protocols.messages import FRAME_BYTES_MAX, Hop, Propose, Submit

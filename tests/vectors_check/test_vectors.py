@@ -17,13 +17,13 @@ from crdt.facts import Rejected, decode_fact
 from crdt.facts.auctions import AuctionKind
 from devnet.vectors.cases import CASE_BYTES_MAX, StepCase
 from devnet.vectors.cddl import CHOICES
-from devnet.vectors.check_cases import load_chain
+from devnet.vectors.checks.check_cases import load_chain
 from devnet.vectors.coverage import count_cells, render_cells
+from devnet.vectors.fixtures.kinds import list_kinds, name_rule
 from devnet.vectors.flags import FLAGS
 from devnet.vectors.form import CELL_TESTS_MAX, InvalidVectors, decode_file
 from devnet.vectors.generate import MANIFEST, README, SCHEMA, find_folder, write
-from devnet.vectors.kinds import list_kinds, name_rule
-from devnet.vectors.operation_steps import name_kind
+from devnet.vectors.generators.operation_steps import name_kind
 from devnet.vectors.verify import find_vector, read_folder, read_traces, replay, verify
 from econode.formats.commands.messages import Request, Response
 from identity import envelope, schema
@@ -93,7 +93,7 @@ def test_every_message_and_fact_has_a_file(files):
     ]
     assert not missing, (
         f"{missing} have no vector: run `make generate`. "
-        "A new family of messages must first join devnet/vectors/plain.py"
+        "A new family of messages must first join devnet/vectors/generators/plain.py"
     )
 
 

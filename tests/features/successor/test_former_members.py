@@ -5,9 +5,9 @@ from msgspec.structs import replace
 
 from crdt import facts
 from crdt.heads import get_head
-from devnet.vectors.places import MEMBERS
-from devnet.vectors.proofs import certify
-from devnet.vectors.successors import make_predecessor
+from devnet.vectors.fixtures.places import MEMBERS
+from devnet.vectors.generators.proofs import certify
+from devnet.vectors.scenarios.successors import make_predecessor
 from identity import schema
 from identity.errors import InvalidCertificate
 from protocols import light

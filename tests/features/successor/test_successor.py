@@ -6,7 +6,7 @@ from itertools import count
 import pytest
 from msgspec.structs import replace
 
-from devnet.vectors.successors import make_predecessor
+from devnet.vectors.scenarios.successors import make_predecessor
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.extras.hooks.store import HookStore
