@@ -16,6 +16,7 @@ REMEDIES: dict[str, dict[str, str]] = {
         "imports_no_extra": "look the service up by its class, or move it out of `extras`",
         "one_way": "look the service up by its class, or move the feature to a later group",
     },
+    "test_folder_sizes.py": {"is_crowded": "split the folder into packages by subject"},
     "test_surface.py": {"": "extend what exists; CONTRIBUTING.md explains the budget"},
     "test_suite.py": {
         "each_registry": "update the name in tests/registries.py",
