@@ -12,7 +12,7 @@ HEAD = """\
 Written by `docs/generate.py` from `econode/exec/describe/options.py`; do not edit.
 
 An option means the same in every interface that offers it.
-The [command reference](commands.md#econode-exec) has its help.
+The [command reference](commands.md) has its help.
 """
 
 

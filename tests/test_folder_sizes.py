@@ -9,13 +9,18 @@ import pytest
 
 ROOT = Path(__file__).resolve().parent.parent
 FILES_MAX = 45
+EXEC_FILES_MAX = 15
 
 
 def find_crowded(paths):
     """The folders outside tests/ that directly hold too many Python files, with their counts."""
     files = [PurePosixPath(path) for path in paths if path.endswith(".py")]
     counts = Counter(str(file.parent) for file in files if file.parts[0] != "tests")
-    return {folder: count for folder, count in counts.items() if count > FILES_MAX}
+    return {folder: count for folder, count in counts.items() if count > choose_limit(folder)}
+
+
+def choose_limit(folder):
+    return EXEC_FILES_MAX if "exec" in folder.split("/") else FILES_MAX
 
 
 @pytest.mark.skipif(not shutil.which("git") or not (ROOT / ".git").exists(), reason="no git")
@@ -31,6 +36,7 @@ def test_no_folder_of_source_is_crowded():
         ("node/a/{}.py", FILES_MAX, {}),
         ("node/a/{}.py", FILES_MAX + 1, {"node/a": FILES_MAX + 1}),
         ("node/a/{}/x.py", FILES_MAX + 1, {}),
+        ("econode/exec/a/{}.py", 16, {"econode/exec/a": 16}),
         ("docs/{}.md", FILES_MAX + 1, {}),
         ("tests/a/{}.py", FILES_MAX + 1, {}),
     ],

@@ -271,12 +271,12 @@ def check_flags(path: PurePosixPath, text: str) -> list[str]:
     calls = (x for x in _list_nodes(tree, ast.Call) if ast.unparse(x.func) == "flag")
     named = [x.args[0] for x in calls if isinstance(x.args[0], ast.Constant)]
     found = [f"{path}:{x.lineno}: no option {x.value}" for x in named if x.value not in FLAGS]
-    if path.parts[0] == "node" or path.name in ONLY_COMMAND_LINE:
+    if path.parts[:2] != ("econode", "exec") or path.name in ONLY_COMMAND_LINE:
         return found
     exempt = {*named, *(x.value for x in _list_nodes(tree, ast.Expr))}
     for each in _list_nodes(tree, ast.Constant):
         if isinstance(each.value, str) and each not in exempt:
-            words = re.findall(r"--[a-z-]+", re.sub(r"`econode [^`]*`", "", each.value))
+            words = re.findall(r"--[a-z-]+", re.sub(r"`econode [^`]*`|[^`]*`$", "", each.value))
             found += [f"{path}:{each.lineno}: use flag({x!r})" for x in words if x in FLAGS]
     return found
 
