@@ -13,7 +13,7 @@ from generated import ROOT, write_or_check
 
 sys.path.insert(0, str(ROOT))
 
-from econode.exec.describe.forms import JOB, SWITCH, Form
+from econode.exec.describe.forms import JOB, JOBS, SWITCH, Form
 from econode.exec.describe.interfaces import describe_option, list_offered
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
@@ -47,7 +47,9 @@ def list_keywords() -> Iterator[tuple[str, str, str]]:
     omitted = Options(argv=())
     for field, (name, form, _) in list_offered(Interface.PYTHON).items():
         default = getattr(omitted, field)
-        is_plain = default in ((), {}) or (form is SWITCH and default is False)
+        is_plain = (default in ((), {}) and form is not JOBS) or (
+            form is SWITCH and default is False
+        )
         yield name, spell_type(form, not is_plain), describe_option(Interface.PYTHON, field)
     yield "inside", spell_type(JOB, True), INSIDE
 

@@ -60,7 +60,7 @@ class CommandOptions(TypedDict, total=False):
         include: Also send a hidden path, a link's target, or (read-only) an outside path.
         outputs: Let it write, replace and delete any data in this folder.
         detach: Return once the partner has everything. The command goes on.
-        after: Start when this job has succeeded, from its files.
+        after: Start when this job has succeeded, from its files. A list names several.
         each: Run once for each matching file, or for each line of a file. The placeholders are {},
             {.}, {/}, {//}, {/.} and {#}. A list gives the inputs themselves.
         columns: With `each`: read a CSV or TSV table, and fill {1} and {name}.
@@ -88,7 +88,7 @@ class CommandOptions(TypedDict, total=False):
     include: Sequence[str]
     outputs: Sequence[str]
     detach: bool
-    after: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$", max_length=64)] | None
+    after: str | Sequence[str] | None
     each: str | Sequence[str] | None
     columns: bool
     resume: bool

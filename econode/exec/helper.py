@@ -32,10 +32,13 @@ class _HelperDisplay(ProgramDisplay):
     def __init__(self, request: dict[str, Any], started_pipe: int) -> None:
         super().__init__(Interface(request["interface"]), request["is_quiet"])
         self._started_pipe = started_pipe
+        self._is_announced = False
 
     def announce_attended(self, job: str) -> None:
-        with suppress(BrokenPipeError):  # the command has moved, and was announced before
-            os.write(self._started_pipe, job.encode())
+        if not self._is_announced:  # a command may wait for another job, or move
+            self._is_announced = True
+            with suppress(BrokenPipeError):  # the program has ended
+                os.write(self._started_pipe, job.encode())
 
 
 def _serve(request: dict[str, Any], display: Display) -> int:

@@ -46,11 +46,12 @@ class OpenJob:
     All stages share its one open `Project` for each root.
     """
 
-    def __init__(self, options: Options, link: Link, consent: Consent, total: int) -> None:
+    def __init__(self, options: Options, link: Link, consent: Consent, total: int | None) -> None:
         self.options = options
         self.link = link
         self.display = link.display
         self._notes: tuple[str, ...] = ()
+        self._total: int | None = None
         self._projects: dict[bytes, Project] = {}
         typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
         name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
@@ -97,6 +98,7 @@ class OpenJob:
     def report(self, reason: str = "", **counts: Any) -> JobShown:
         report = JobReport(
             self._attempt,
+            total=self._total,
             reason=make_printable(reason)[:REASON_CHARS_MAX],
             notes=self._notes,
             **counts,
@@ -111,6 +113,11 @@ class OpenJob:
         with suppress(Problem):  # the first error is the one to report
             if self.link.call(job_routes.SHOW, prefix=self.link.job).state == "running":
                 self.report(reason, failed=1, closed=True)
+
+    def note_total(self, total: int) -> None:
+        """Give the number of commands of a job that was opened without it."""
+        self._total = total
+        self.report()
 
     def add_note(self, line: str) -> None:
         """Have `econode job show` list a line, from the next report on."""

@@ -64,7 +64,7 @@ def run_single(job: OpenJob, placer: Placer, packer: Packer) -> int:
 
 def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:
     chain = None
-    if job.options.after is not None:
+    if job.options.after:
         from econode.exec.chains.predecessor import resolve_after  # slow to import
 
         chain = resolve_after(job)
@@ -89,7 +89,7 @@ def _buy_at(
     job.probes.remember(cargo.shipment.project.history, winner.peer)
     announce_award(job, ranking, parcel.candidate, starts_later=chain is not None)
     sent = upload(job, packer, parcel)
-    planned = chain.plan(sent.parcel.shipment) if chain else None
+    planned = chain.plan(sent.parcel.shipment, job.consent.typed) if chain else None
     purchase = buy(job, sent, follows=chain is not None)
     return _Award(ranking, Cargo(sent.parcel.shipment, [sent.parcel]), purchase, planned)
 

@@ -43,15 +43,15 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
 
 
 def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMachine | None") -> int:
-    from econode.exec.inputs.confinement import read_given_inputs
-    from econode.exec.inputs.sources import list_hints
+    from econode.exec.inputs.confinement import read_checked
     from econode.exec.sweeps import attended, detached
     from econode.exec.sweeps.sweep import Sweep
 
-    given = read_given_inputs(options, consent)
-    for hint in list_hints(options.argv, given, options.has_columns):
-        link.display.print_status(hint)
-    with closing(OpenJob(options, link, consent, len(given))) as job, _open_stages(job) as stages:
+    # The jobs that it follows may still write the file or the matches of a pattern.
+    is_later = bool(options.after) and isinstance(options.each, str) and options.each != "-"
+    given = None if is_later else read_checked(options, consent, link.display)
+    total = None if given is None else len(given)
+    with closing(OpenJob(options, link, consent, total)) as job, _open_stages(job) as stages:
         with job.fail_on_error():
             sweep = Sweep(job, given)
         with closing(sweep):

@@ -1,6 +1,8 @@
 """The buyer's own record of what a run started from. The seller cannot be trusted to supply it."""
 
+import os
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
 
@@ -126,6 +128,20 @@ def load_baseline(history: History, job: str) -> Baseline:
         return Baseline(terms, {}, {}, is_delivered=True)
     overlay = msgspec.msgpack.decode(stored[b"overlay"], type=dict[bytes, Entry])
     return Baseline(terms, sent, overlay)
+
+
+def note_attendant(history: History, job: str) -> None:
+    """Record that this process will deliver a job's files."""
+    history.put(f"job {job}", {b"attendant": b"%d" % os.getpid()})
+
+
+def is_attended(history: History, job: str) -> bool:
+    """Whether the process that is to deliver a job's files still runs."""
+    with suppress(OSError):
+        if process := history.get(f"job {job}", b"attendant"):
+            os.kill(int(process), 0)
+            return True
+    return False
 
 
 def note_unfetched(history: History, job: str) -> None:

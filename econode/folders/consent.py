@@ -52,6 +52,7 @@ class Consent:
         self._granted = {
             self._resolve(kind, text, working_folder, flag(f"--{kind}")) for kind, text in typed
         }
+        self.typed = sorted(self._granted)
         self.proposed: set[Extra] = set()
         """The extras that the repository, its settings or the command suggest."""
         self.models: dict[Extra, str] = {}

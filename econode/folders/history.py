@@ -104,6 +104,12 @@ class History:
             query = "SELECT value FROM notes WHERE topic = ? AND key BETWEEN ? AND ?"
             return [row[0] for row in self._db.execute(query, (topic, prefix, prefix + b"\xff"))]
 
+    def list_keys(self, topic: str) -> list[bytes]:
+        """In the order in which they were last written."""
+        with self._lock_database():
+            query = "SELECT key FROM notes WHERE topic = ? ORDER BY written_s"
+            return [row[0] for row in self._db.execute(query, (topic,))]
+
     def list_topics(self, pattern: str) -> list[str]:
         with self._lock_database():
             query = "SELECT DISTINCT topic FROM notes WHERE topic GLOB ?"

@@ -14,8 +14,9 @@ from econode.folders.held import HeldResults, get_job
 from econode.folders.history import History
 from econode.folders.local_tree import fingerprint
 from econode.folders.project import Project
-from econode.folders.scope import Scope
+from econode.folders.scope import Extra, Scope
 from econode.formats.commands.manifest import Entry, Kind
+from econode.schemas.starts import InputSource
 
 
 class ChainNotes(msgspec.Struct):
@@ -25,6 +26,10 @@ class ChainNotes(msgspec.Struct):
     scope: Scope
     predecessors: list[str]
     absorbed: list[str] = []
+    typed: list[Extra] | None = None
+    """The extras that the command line has granted. Release 0.6.0 did not record them."""
+    source: InputSource | None = None
+    """That of a sweep which takes its inputs from its predecessors."""
 
     def save(self, history: History, job: str) -> None:
         history.put(f"job {job}", {b"chain": msgspec.msgpack.encode(self)})

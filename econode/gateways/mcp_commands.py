@@ -8,6 +8,7 @@ that launchers such as `uv run` execute nothing on this machine.
 import base64
 import inspect
 import os
+import re
 import signal
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -57,6 +58,7 @@ Wait = Annotated[
 _ID_PATTERN = "^[0-9a-f]{12,64}(-[0-9]{1,9})?$"
 """A step's id is that of its job, and a number."""
 _JobId = Annotated[str, Field(pattern=_ID_PATTERN, description="From run_command.")]
+_USES_INPUT = re.compile(r"\{[./#]{0,2}\}|\$\{?0|ECONODE_INPUT")
 _F = TypeVar("_F", bound=Callable[..., Any])
 _Begin = Callable[["_Followed"], Awaitable[AsyncCommand]]
 
@@ -180,6 +182,11 @@ class CommandTools:
         if inside and (is_workspace or any(given.values())):
             remedy = "give only `command` and `inside`"
             raise Error("invalid-request", "a step has its job's container", remedy=remedy)
+        if given.get("each") and not _USES_INPUT.search(line):
+            remedy = "write {} where the input belongs"
+            raise Error(
+                "invalid-request", "the line does not use the inputs of `each`", remedy=remedy
+            )
         fixed = describe_workspace(IDLE_SECONDS) if is_workspace else {"argv": ("sh", "-c", line)}
         owners = {
             "root": self.folder,
@@ -193,8 +200,7 @@ class CommandTools:
             raise Error(worded.type, worded.detail, worded.where, worded.remedy) from None
 
     async def _start(self, options: Options, job: _Followed) -> AsyncCommand:
-        if options.after is not None:
-            options = replace(options, after=await self._check_own(options.after))
+        options = replace(options, after=[await self._check_own(x) for x in options.after])
         started = await self._spawn(encode_start(options))
         if not options.is_detached:
             return started
@@ -327,7 +333,7 @@ class CommandTools:
             remedy = "call follow_command without `job`; the command runs only once"
             raise Error(
                 "not-started",
-                "the folder is still being sent, or it waits for `after`",
+                "the folder is still being sent",
                 remedy=remedy,
             )
         if offset is None or offset >= job.transcript.length:

@@ -9,12 +9,37 @@ from econode.schemas.base import Answer
 _JobId = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 
 
-class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True):
+TABLE_BYTES_MAX = 32 << 20
+"""The largest file of inputs that a sweep can take from its predecessors."""
+
+
+class InputSource(Answer, frozen=True, forbid_unknown_fields=True):
+    """Where a following sweep finds its inputs: the pattern or file `each`, typed in a folder.
+
+    The sweep's snapshot has the file's content `table`, or else the `matches`, each with whether it
+    is a folder. `argv` has placeholders, and `typed_variables` are the names given to `--env`.
+    """
+
+    each: bytes
+    root: bytes
+    working_folder: bytes
+    argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
+    typed_variables: tuple[bytes, ...]
+    has_columns: bool
+    table: bytes | None = None
+    matches: tuple[tuple[bytes, bool], ...] = ()
+
+
+class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """The job starts from the changes of its `predecessors`, the oldest first, once all are done.
 
     `edited` has the digest of each path that has changed at home since one of them was sent.
     `facts` describe the project, for deciding which changes may go to another seller. `base` is the
     recipe of a new snapshot, which the job's sellers have. With an `obstacle`, the job is paused.
+
+    `unordered` has the pairs of predecessors, by index, of which neither has followed the other.
+    A sweep with a `source` takes its inputs from the changes. If it `expects_same_inputs`, its
+    seller may start it alone, unless a predecessor has touched that file.
     """
 
     predecessors: Annotated[tuple[_JobId, ...], msgspec.Meta(max_length=1_000)]
@@ -22,6 +47,9 @@ class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True):
     facts: bytes
     base: Annotated[bytes, msgspec.Meta(max_length=1 << 20)] | None = None
     obstacle: Annotated[str, msgspec.Meta(max_length=500)] = ""
+    unordered: Annotated[tuple[tuple[int, int], ...], msgspec.Meta(max_length=500_000)] = ()
+    source: InputSource | None = None
+    expects_same_inputs: bool = False
 
 
 class Spare(Answer, frozen=True, forbid_unknown_fields=True):

@@ -13,14 +13,18 @@ _Count = Annotated[int, msgspec.Meta(ge=0, le=1 << 50)]
 _RunId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 
 
-class SweepInput(Answer, frozen=True, forbid_unknown_fields=True):
-    """The command for one input, and its first seller. It `may_move` if all have its files."""
+class SweepInput(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
+    """The command for one input, and its first seller. It `may_move` if all have its files.
+
+    Only a sweep that follows other jobs gives the input's `text`.
+    """
 
     argv: Annotated[tuple[bytes, ...], msgspec.Meta(min_length=1)]
     variables: tuple[tuple[bytes, bytes], ...]
     manifest: bytes
     seller: str
     may_move: bool
+    text: bytes = b""
 
 
 class SweepArray(Answer, frozen=True, forbid_unknown_fields=True):
@@ -34,16 +38,20 @@ class SweepArray(Answer, frozen=True, forbid_unknown_fields=True):
 class SweepPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):
     """A detached `exec --each` in the project `folder`. Each input reserves `cores`.
 
-    With `may_retry`, an input that its machine has failed may begin again on another.
+    With `may_retry`, an input that its machine has failed may begin again on another. A sweep that
+    `awaits_inputs` keeps its arrays open until its predecessors have ended, and may have none yet.
     """
 
     folder: Annotated[bytes, msgspec.Meta(max_length=4_096)]
     cores: Annotated[int, msgspec.Meta(ge=1, le=1 << 20)]
     arrays: Annotated[tuple[SweepArray, ...], msgspec.Meta(min_length=1, max_length=256)]
-    inputs: Annotated[
-        tuple[SweepInput, ...], msgspec.Meta(min_length=1, max_length=SWEEP_INPUTS_MAX)
-    ]
+    inputs: Annotated[tuple[SweepInput, ...], msgspec.Meta(max_length=SWEEP_INPUTS_MAX)]
     may_retry: bool = False
+    awaits_inputs: bool = False
+
+    def __post_init__(self) -> None:
+        if not (self.inputs or self.awaits_inputs):
+            raise ValueError("expected at least one of `inputs`")
 
 
 class SweepPart(Answer, frozen=True):
@@ -76,7 +84,8 @@ class SweepShown(Answer, frozen=True):
     """Where a sweep's inputs are. One that is neither in a part nor `moving` was refused.
 
     `reason` says why a seller last refused inputs, or stopped. An attended sweep has no `parts`.
-    `inputs` lists at most 10,000 of all `count`, and only if the request gives `first`.
+    `inputs` lists at most 10,000 of all `count`, and only if the request gives `first`. Then
+    `inherited` has all inputs of a sweep that has taken new ones from the jobs before it.
     """
 
     folder: bytes
@@ -85,6 +94,7 @@ class SweepShown(Answer, frozen=True):
     reason: str
     count: int = 0
     inputs: tuple[InputShown, ...] = ()
+    inherited: tuple[SweepInput, ...] = ()
 
 
 class SweepReceipt(Answer, frozen=True, forbid_unknown_fields=True):

@@ -1,10 +1,10 @@
 """Computes the files from which a job starts when it follows others.
 
-A job *inherits* the changes of its *predecessors*: the job that it follows, the one that this
-follows, and so on. They are laid over the project as it was sent with the follower.
+A job *inherits* the changes of its *predecessors*: the jobs that it follows, those that these
+follow, and so on. They are laid over the project as it was sent with the follower.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from econode.formats.commands.manifest import (
@@ -26,17 +26,23 @@ class Inheritance(NamedTuple):
     conflicts: list[bytes]
 
 
-def merge(jobs: Sequence[Iterable[Entry]], edited: Mapping[bytes, bytes]) -> Inheritance:
+def merge(
+    jobs: Sequence[Iterable[Entry]],
+    edited: Mapping[bytes, bytes],
+    unordered: Collection[tuple[int, int]] = (),
+) -> Inheritance:
     """Combine the predecessors' changes. `jobs` has those of all runs of each, the oldest job
     first.
 
     `edited` has the follower's version of each path that has changed at home since a predecessor
-    was sent. That is a conflict, unless it is just what a predecessor has delivered.
+    was sent. That is a conflict, unless it is just what a predecessor has delivered. So are two
+    versions of jobs that are `unordered`, since neither has seen the other's.
     """
     changes: dict[bytes, Entry] = {}
     conflicts = set[bytes]()
     delivered = set[bytes]()
-    for entries in jobs:
+    makers: dict[bytes, int] = {}
+    for number, entries in enumerate(jobs):
         own: dict[bytes, Entry] = {}
         for entry in entries:
             if is_version_control(entry.path):  # such changes never come back either
@@ -46,6 +52,11 @@ def merge(jobs: Sequence[Iterable[Entry]], edited: Mapping[bytes, bytes]) -> Inh
                 conflicts.add(entry.path)
             if edited.get(entry.path) == version:
                 delivered.add(entry.path)
+        for path, entry in own.items():
+            is_rival = (makers.get(path, number), number) in unordered
+            if is_rival and describe_version(changes[path]) != describe_version(entry):
+                conflicts.add(path)
+            makers[path] = number
         changes |= own
     conflicts |= (changes.keys() & edited.keys()) - delivered
     return Inheritance(changes, sorted(conflicts))

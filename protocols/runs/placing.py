@@ -368,6 +368,8 @@ class Placement:
         sweep = self._sweep
         if sweep.is_attended or not array.is_settled:  # an attending command closes its arrays
             return False
+        if sweep.awaits_inputs:
+            return False
         if self._views[array].has_files is False or array.has_refused or array.is_closed:
             return True
         coming = list(sweep.unplaced)

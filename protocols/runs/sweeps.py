@@ -119,6 +119,8 @@ class SweepRecord(msgspec.Struct, eq=False):
     """By input: the machines that have failed it."""
     endings: dict[int, Ending] = {}
     withdrawals: int = 0
+    awaits_inputs: bool = False
+    """Whether the jobs before it may still bring other inputs. Its arrays then stay open."""
 
     is_attended: bool = False
     """An attended sweep deals its inputs as places get room, and drops those that have ended from
@@ -172,6 +174,29 @@ class SweepRecord(msgspec.Struct, eq=False):
         size = self.batch_size
         array.inputs += inputs
         array.unsent += [inputs[start : start + size] for start in range(0, len(inputs), size)]
+
+    def replace_inputs(self, count: int, pinned: Mapping[int, Array]) -> None:
+        """Give up all inputs for `count` new ones. None may have begun, be unsent or be leaving."""
+        for array in self.arrays:
+            array.disowned += map(self.compute_run_id, array.inputs)
+            array.inputs = []
+            array.is_closed = False
+        self.moves |= {index: self.moves.get(index, 0) + 1 for index in range(self.count)}
+        self.count = count
+        self.pinned = set(pinned)
+        self.unplaced = [index for index in range(count) if index not in pinned]
+        self.endings, self.failed_at = {}, {}
+        for array in self.arrays:
+            self.assign(array, [index for index in sorted(pinned) if pinned[index] is array])
+
+    def freeze(self) -> "SweepRecord":
+        """A copy that moves and sends nothing. It may be stale when a backup brings it back."""
+        arrays = [
+            Array(x.seller, x.sale, (), list(x.inputs), has_refused=True) for x in self.arrays
+        ]
+        return SweepRecord(
+            self.job, self.folder, self.count, self.cores, 1, arrays, set(), dict(self.moves)
+        )
 
     def take_back(self, source: Array, inputs: list[int]) -> None:
         """Make inputs unplaced. The caller has made sure that they may leave."""

@@ -5,23 +5,26 @@ delivered files of its predecessors. That happens after their fetch, and when on
 resumed.
 """
 
+import os
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 import msgspec
 
 from econode.exec import routes, transfer
 from econode.exec.display import shorten
-from econode.exec.link import Link
+from econode.exec.inputs.inherited import add_base
+from econode.exec.link import Link, SellerFailed
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
 from econode.exec.sweeps.notes import load_notes
 from econode.folders import inheriting
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import load_baseline, load_terms
-from econode.folders.consent import read_sellers
+from econode.folders.consent import Consent, read_sellers
 from econode.folders.inheriting import ChainNotes, load_chain, load_start
 from econode.folders.project import Project
+from econode.folders.scope import Extra, Scope
 from econode.folders.shipment import Shipment, pack
 from econode.folders.travelling import record_facts
 from econode.formats.commands.manifest import Entry, Kind, describe_version
@@ -29,7 +32,7 @@ from econode.formats.commands.queue_messages import EDITED_MAX, PREDECESSORS_MAX
 from econode.problem import Problem
 from econode.project.policy import Hold
 from econode.schemas.jobs import JobShown
-from econode.schemas.starts import ChainPlan, StartPlan
+from econode.schemas.starts import ChainPlan, InputSource, StartPlan
 from econode.text.wording import flag
 
 
@@ -39,19 +42,20 @@ class Chain:
     It has no `predecessors` if all their files are at home already.
     """
 
-    def __init__(self, link: Link, project: Project, last: JobShown) -> None:
+    def __init__(self, link: Link, project: Project, named: Sequence[str]) -> None:
         self._link = link
         self._project = project
         history = project.history
-        job = shorten(last.id)
-        absorbed = []
-        while successor := inheriting.find_successor(history, job):
-            absorbed.append(job)
-            job = successor
-        earlier = load_chain(history, job)
-        jobs = [*(earlier.predecessors if earlier else ()), job]
-        self.predecessors = [x for x in jobs if not self._is_at_home(x)]
-        self._absorbed = [*(earlier.absorbed if earlier else ()), *absorbed]
+        jobs: list[str] = []
+        self._absorbed: list[str] = []
+        for job in named:
+            while successor := inheriting.find_successor(history, job):
+                self._absorbed.append(job)
+                job = successor
+            earlier = load_chain(history, job)
+            jobs += [*(earlier.predecessors if earlier else ()), job]
+            self._absorbed += earlier.absorbed if earlier else ()
+        self.predecessors = [x for x in dict.fromkeys(jobs) if not self._is_at_home(x)]
         if len(self.predecessors) > PREDECESSORS_MAX:
             detail = f"expected at most {PREDECESSORS_MAX:,} unfetched jobs in a chain"
             raise Problem(
@@ -71,36 +75,58 @@ class Chain:
         sellers = {peer for job in self.predecessors for peer in _list_sellers(self._link, job)}
         return sellers.pop() if len(sellers) == 1 else ""
 
-    def plan(self, shipment: Shipment) -> "PlannedChain":
-        """Record the chain, and make its plan. Call this before the job is bought."""
+    def has_unfetched(self) -> bool:
+        """Whether the files of a predecessor are unknown here, and not merely held."""
+        return not all(_is_absorbable(self._link, self._project, x) for x in self.predecessors)
+
+    def plan(
+        self,
+        shipment: Shipment,
+        typed: list[Extra],
+        source: InputSource | None = None,
+        has_same_inputs: bool = False,
+    ) -> "PlannedChain":
+        """Record the chain, and make its plan. Call this before the job is bought.
+
+        With `has_same_inputs`, a sweep's sellers may start it alone if its `source` is untouched.
+        """
         if shipment.project.folder != self._project.folder:
             detail = f"that job has the root {self._project.folder}, and this one another"
-            raise Problem(
-                "invalid-request",
-                detail,
-                where=flag("--after"),
-                remedy="give it by " + flag("--root"),
-            )
-        notes = ChainNotes(shipment.scope, self.predecessors, self._absorbed)
+            remedy = "give it by " + flag("--root")
+            raise Problem("invalid-request", detail, where=flag("--after"), remedy=remedy)
+        notes = ChainNotes(shipment.scope, self.predecessors, self._absorbed, typed, source)
         notes.save(self._project.history, shorten(self._link.job))
-        return PlannedChain(
-            self._link, self.predecessors[-1], _make_plan(self._link, shipment, notes)
-        )
+        plan = _make_plan(self._link, shipment, notes)
+        plan = msgspec.structs.replace(plan, expects_same_inputs=has_same_inputs)
+        return PlannedChain(self._link, _list_last(self._project, self.predecessors), plan)
 
 
 @dataclass(frozen=True)
 class PlannedChain:
     link: Link
-    last_predecessor: str
+    last_predecessors: Sequence[str]
     plan: ChainPlan
 
     def announce(self) -> bool:
         """Give the node the plan of the bought job. Returns whether this machine may be off."""
-        link = self.link
-        needs_node = link.call(routes.PLAN_START, StartPlan(self.plan), prefix=link.job).needs_node
-        line = f"it starts when job {self.last_predecessor} has succeeded, from the files it leaves"
-        if needs_node:
-            line += "; they go from one partner to another, which needs your node to be on then"
+        link, plan = self.link, self.plan
+        needs_node = link.call(routes.PLAN_START, StartPlan(plan), prefix=link.job).needs_node
+        *others, last = self.last_predecessors
+        line = f"it starts when job {last} has succeeded, from the files it leaves"
+        if others:
+            line = f"it starts when jobs {', '.join(others)} and {last} have succeeded"
+            line += ", from the files they leave"
+        if plan.source is not None:
+            each = os.fsdecode(plan.source.each)
+            line += (
+                f"; its inputs are those that {each} then has, which needs your node to be on then"
+            )
+            line += "" if needs_node else ", but only if that file is written again"
+        elif needs_node:
+            way = (
+                "your node joins them" if plan.unordered else "they go from one partner to another"
+            )
+            line += f"; {way}, which needs your node to be on then"
         link.display.print_status(line)
         if (job := link.call(routes.SHOW, prefix=link.job)).chain == "paused":
             link.display.print_status(f"it is paused: {job.waits}")
@@ -144,7 +170,26 @@ def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
         tuple(edited.items()),
         msgspec.msgpack.encode(record_facts(shipment, read_sellers(project.history))),
         obstacle=_find_obstacle(shipment, notes.absorbed),
+        unordered=tuple(_list_unordered(project, notes.predecessors)),
+        source=notes.source and add_base(notes.source, shipment),
     )
+
+
+def _list_ancestors(project: Project, job: str) -> set[str]:
+    notes = load_chain(project.history, job)
+    return {*notes.predecessors, *notes.absorbed} if notes else set()
+
+
+def _list_last(project: Project, jobs: Sequence[str]) -> list[str]:
+    """The jobs that none of the others follows."""
+    followed = set[str]().union(*(_list_ancestors(project, job) for job in jobs))
+    return [job for job in jobs if job not in followed]
+
+
+def _list_unordered(project: Project, jobs: Sequence[str]) -> Iterator[tuple[int, int]]:
+    for later, job in enumerate(jobs):
+        ancestors = _list_ancestors(project, job)
+        yield from ((index, later) for index in range(later) if jobs[index] not in ancestors)
 
 
 def _find_obstacle(shipment: Shipment, absorbed: Collection[str]) -> str:
@@ -213,7 +258,12 @@ def pass_followers(link: Link, project: Project, job: str, successor: str) -> No
         if job in notes.predecessors:
             awaited = [successor if each == job else each for each in notes.predecessors]
             _restart(
-                link, project, follower, ChainNotes(notes.scope, awaited, [*notes.absorbed, job])
+                link,
+                project,
+                follower,
+                msgspec.structs.replace(
+                    notes, predecessors=awaited, absorbed=[*notes.absorbed, job]
+                ),
             )
 
 
@@ -232,13 +282,12 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     short_id = shorten(follower.id)
     absorbed = [job for job in notes.predecessors if _is_absorbable(link, project, job)]
     awaited = [job for job in notes.predecessors if job not in absorbed]
-    notes = ChainNotes(notes.scope, awaited, notes.absorbed + absorbed)
     sellers = _list_sellers(link, short_id)
+    scope, refusal = _renew_scope(project, notes, sellers)
+    notes = msgspec.structs.replace(notes, predecessors=awaited, absorbed=notes.absorbed + absorbed)
     only_seller = sellers[0] if len(sellers) == 1 else None
     terms = load_terms(history, short_id)
-    shipment = pack(
-        project, notes.scope, only_seller, terms.may_replace_data, git_view=terms.git_view
-    )
+    shipment = pack(project, scope, only_seller, terms.may_replace_data, git_view=terms.git_view)
     common = dict(shipment.entries)
     baseline = shipment.baseline
     sweep = None if follower.command else load_notes(history, short_id)
@@ -251,9 +300,15 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
         )
         sweep = msgspec.structs.replace(sweep, common=list(common))
     plan = _make_plan(link, shipment, notes)
+    if refusal:
+        plan = msgspec.structs.replace(plan, obstacle=refusal)
     if not plan.obstacle:
-        base = _upload(link, follower, sellers, shipment, common.values())
-        plan = msgspec.structs.replace(plan, base=base)
+        try:
+            base = _upload(link, follower, sellers, shipment, common.values())
+            plan = msgspec.structs.replace(plan, base=base)
+        except SellerFailed as failure:
+            obstacle = f"{failure.detail[:300]}; then run `econode job fetch {notes.absorbed[-1]}`"
+            plan = msgspec.structs.replace(plan, obstacle=obstacle)
     link.call(routes.PLAN_START, StartPlan(plan), prefix=follower.id)
     notes.save(history, short_id)
     if plan.obstacle:
@@ -270,6 +325,24 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
         )
     then = f"follows job {notes.predecessors[-1]}" if notes.predecessors else "goes on"
     link.display.print_status(f"job {short_id} {then}, with the project as it is now")
+
+
+def _renew_scope(project: Project, notes: ChainNotes, sellers: list[str]) -> tuple[Scope, str]:
+    """What a follower's sellers may still get, and why they may get nothing; that may be empty."""
+    scope = notes.scope
+    if not read_sellers(project.history).issuperset(sellers):
+        return scope, "a partner may no longer have this project; cancel this job"
+    if notes.typed is None:
+        return scope, ""
+    typed = [(kind, os.fsdecode(path)) for kind, path in notes.typed if os.path.lexists(path)]
+    consent = Consent(scope.working_folder, typed).for_token(project.history.token)
+    agreed = consent.find_scope(sellers)
+    if agreed.root != scope.root:
+        return (
+            scope,
+            f"the project's root is now {os.fsdecode(agreed.root)[-200:]}; cancel this job",
+        )
+    return replace(scope, extras=scope.extras & agreed.extras), ""
 
 
 def _upload(

@@ -1,6 +1,7 @@
 """Finds the job that `--after` names, and what the new job must wait for."""
 
 import os
+import time
 from contextlib import suppress
 
 from econode.exec import routes
@@ -8,50 +9,84 @@ from econode.exec.chains.chain import Chain
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.retrieval import fetch
+from econode.exec.describe.option import Interface
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.folders.accepting import Acceptance
+from econode.folders.baseline import is_attended, load_baseline
+from econode.folders.project import Project
 from econode.problem import Problem
+from econode.schemas.jobs import JobShown
 from econode.text.wording import flag
 
-_REPORT_SECONDS = 20.0
+_POLL_SECONDS = 2.0
+_DELIVERY_POLL_SECONDS = 0.1
+_AFTER = flag("--after")
 
 
 def resolve_after(job: OpenJob) -> Chain | None:
     """The chain for which a detached job must wait. Raises Problem or OSError.
 
-    A command in the foreground waits here instead, and fetches the job that it follows.
+    A command in the foreground waits here instead, and fetches the jobs that it follows.
     """
-    if job.options.after is None:
+    if not job.options.after:
         return None
     link = job.link
-    where = flag("--after")
-    earlier = link.call(routes.SHOW, prefix=job.options.after)
-    short_id = shorten(earlier.id)
-    if earlier.kind != "exec" or earlier.foreign or earlier.id == link.job:
-        detail = f"expected an `exec` that you have begun, got job {short_id}"
-        raise Problem("not-own-work", detail, where=where, remedy="see `econode job list`")
-    project = job.open_project(os.fsencode(find_root(link, earlier.id)))
-    if job.options.is_detached:
-        chain = Chain(link, project, earlier)
-        return chain if chain.predecessors else None
-    waits = f"it waits for job {short_id}"
+    earlier = [link.call(routes.SHOW, prefix=prefix) for prefix in job.options.after]
+    for each in earlier:
+        if each.kind != "exec" or each.foreign or each.id == link.job:
+            detail = f"expected an `exec` that you have begun, got job {shorten(each.id)}"
+            raise Problem("not-own-work", detail, where=_AFTER, remedy="see `econode job list`")
+    root, *other_roots = dict.fromkeys(find_root(link, each.id) for each in earlier)
+    if other_roots:
+        detail = f"expected jobs of one project, got those of {root} and of {other_roots[0]}"
+        raise Problem("invalid-request", detail, where=_AFTER)
+    project = job.open_project(os.fsencode(root))
+    for each in earlier:
+        if not job.options.is_detached:
+            _take_results(job, project, _await_success(job, each))
+        elif each.state == "done" and not each.detached:
+            _take_results(job, project, each)
+    if not job.options.is_detached:
+        return None
+    chain = Chain(link, project, [shorten(each.id) for each in earlier])
+    return chain if chain.predecessors else None
+
+
+def _await_success(job: OpenJob, earlier: JobShown) -> JobShown:
+    waits = f"it waits for job {shorten(earlier.id)}"
     while earlier.state == "running":
         job.display.print_status_once(f"{waits}: {earlier.name}")
+        if job.options.interface is Interface.MCP:  # an agent needs the id, to follow or cancel it
+            job.display.announce_attended(job.link.job)
+        state = ""
         with suppress(Problem):  # the node restarts; a job that is silent would count as stopped
-            job.report(waits=waits)
-        earlier = await_end(link, earlier, timeout_s=_REPORT_SECONDS)
+            state = job.report(waits=waits).state
+        if state == "cancelled":
+            raise Problem("job-cancelled", "the job was cancelled")
+        earlier = await_end(job.link, earlier, timeout_s=_POLL_SECONDS)
     if earlier.state != "done":
-        detail = f"job {short_id} has not succeeded: {earlier.reason or earlier.state}"
-        raise Problem("invalid-request", detail, where=where, remedy="run it again first")
-    if earlier.detached:
-        fetch_earlier(link, earlier.id)
+        detail = f"job {shorten(earlier.id)} has not succeeded: {earlier.reason or earlier.state}"
+        raise Problem("invalid-request", detail, where=_AFTER, remedy="run it again first")
+    return earlier
+
+
+def _take_results(job: OpenJob, project: Project, earlier: JobShown) -> None:
+    """The node calls a job done before its files have arrived."""
+    history, short_id = project.history, shorten(earlier.id)
+
+    def is_undelivered() -> bool:
+        return bool(earlier.command) and not load_baseline(history, short_id).is_delivered
+
+    while is_attended(history, short_id) and is_undelivered():
+        time.sleep(_DELIVERY_POLL_SECONDS)
+    if earlier.detached or is_undelivered():
+        fetch_earlier(job.link, earlier.id)
     if Acceptance(project, short_id).list_held() and job.options.each is not None:
         detail = f"job {short_id} has held files, which the inputs would lack"
         remedy = f"econode job fetch {short_id} --accept"
-        raise Problem("invalid-request", detail, where=where, remedy=remedy)
-    return None
+        raise Problem("invalid-request", detail, where=_AFTER, remedy=remedy)
 
 
 def fetch_earlier(link: Link, job: str) -> None:

@@ -46,7 +46,7 @@ def _tell_of_interrupt(job: OpenJob) -> Iterator[None]:
 def run_checked(job: OpenJob, placer: Placer, packer: Packer, own: "OwnMachine | None") -> int:
     """Returns the exit code. Raises Problem or OSError."""
     with _tell_of_interrupt(job), job.fail_on_error(), open_scratch() as folder:
-        if job.options.after is not None:
+        if job.options.after:
             from econode.exec.chains.predecessor import resolve_after  # slow to import
 
             resolve_after(job)

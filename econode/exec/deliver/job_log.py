@@ -11,6 +11,7 @@ from econode.exec.deliver.earlier_command import (
     find_running,
     is_sweep,
 )
+from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.retrieval import fetch
 from econode.exec.describe.forms import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
@@ -57,6 +58,8 @@ def show_log(
             if is_sweep(job):
                 from econode.exec.sweeps.logs import Choice, SweepLogs
 
+                while waits and job.state == "running" and job.chain:  # its inputs may yet change
+                    job = await_end(link, job, timeout_s=1.0)
                 logs = SweepLogs(link, *_read_inputs(link, job), Choice(inputs, only_failed))
                 return logs.show(job, waits)
             if job.command and (inputs or only_failed):
@@ -78,13 +81,13 @@ def show_log(
 
 
 def _read_inputs(link: Link, job: JobShown) -> "tuple[list[NotedInput], dict[int, str]]":
-    from econode.exec.sweeps.notes import load_failures, load_notes
+    from econode.exec.sweeps.notes import load_failures, update_notes
 
     if (project := find_project(link, job)) is None:
         return [], {}
     short_id = shorten(job.id)
     with closing(project):
-        inputs = load_notes(project.history, short_id).inputs
+        inputs = update_notes(link, project.history, job.id).inputs
         return inputs, load_failures(project.history, short_id)
 
 

@@ -11,6 +11,7 @@ from msgspec import Meta
 
 from econode.text.quantities import DAY_MS, Unclear, read_duration, read_size
 
+_JOB_PATTERN = "^[0-9a-f]{4,64}$"
 _MEMORY_BYTES_MIN = 16 << 20
 Word = Annotated[str, Meta(pattern=r"^[^\x00]*$", max_length=100_000)]
 VariableName = Annotated[str, Meta(pattern=r"^[^\x00=]+$", max_length=1_000)]
@@ -106,14 +107,29 @@ def _read_inputs(value: str | Sequence[str]) -> str | tuple[str, ...]:
     if not (inputs and all(inputs)) or "\0" in "".join(inputs):
         expected = "a pattern, a file or a list of inputs, none empty or with a null character"
         raise ValueError(f"expected {expected}, got {value!r:.200}")
+    os.fsencode("".join(inputs))  # raises for half a surrogate pair
     return value if isinstance(value, str) else tuple(value)
+
+
+def _read_jobs(value: str | Sequence[str]) -> tuple[str, ...]:
+    prefixes = [value] if isinstance(value, str) else value
+    for prefix in prefixes:
+        if not re.fullmatch(_JOB_PATTERN, prefix):
+            raise ValueError(
+                f"expected a job's id, or a prefix of 4 digits or more, got {prefix!r:.80}"
+            )
+    return tuple(dict.fromkeys(prefixes))
 
 
 SWITCH = Form(bool)
 TEXT = Form(str)
 NAME = Form(str, {"min_length": 1})
 TEXTS = Form(Sequence[str], read=tuple, suggest=list)
-JOB = Form(str, {"pattern": "^[0-9a-f]{4,64}$", "max_length": 64})
+JOB = Form(str, {"pattern": _JOB_PATTERN, "max_length": 64}, read=_read_jobs)
+JOBS = Form(str | Sequence[str], read=_read_jobs, help="A list names several.")
+TYPED_JOBS = Form(
+    Sequence[str], read=lambda ids: tuple(dict.fromkeys(ids)), help="Repeat it for several."
+)
 SIZE = Form(str, read=read_memory, help="For example, 8GiB.")
 BYTES = count(_MEMORY_BYTES_MIN, 1 << 50, "In bytes.")
 DURATION = Form(str, read=_read_seconds)

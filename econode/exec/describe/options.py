@@ -247,14 +247,14 @@ class Options:
         mcp="detach",
         http=Lacking("its commands are always detached"),
     )
-    after: str | None = option(
-        None,
+    after: Sequence[str] = option(
+        (),
         "Start when this job has succeeded, from its files.",
-        forms.JOB,
-        cli="--after",
+        forms.JOBS,
+        cli=Offered("--after", forms.TYPED_JOBS),
         python="after",
         mcp="after",
-        http="after",
+        http=Offered("after", forms.JOB),
         metavar="JOB",
     )
     each: str | Sequence[str] | None = option(
@@ -351,8 +351,16 @@ EXCLUSIONS = (
     ("forgets", "runs nothing", ("each", "is_dry_run", "after", "is_checked", "image", "system")),
     ("image", "has its own programs", ("tools", "system")),
     ("after", "starts a command", ("is_dry_run",)),
-    ("has_terminal", "needs one command in the foreground", ("is_detached", "each")),
-    ("ports", "needs one command in the foreground", ("is_detached", "each")),
+    (
+        "has_terminal",
+        "needs one command in the foreground (see `econode job shell`)",
+        ("is_detached", "each"),
+    ),
+    (
+        "ports",
+        "needs one command in the foreground (see `econode job logs --port`)",
+        ("is_detached", "each"),
+    ),
     (
         "is_checked",
         "compares whole results while you wait",

@@ -4,55 +4,66 @@ Otherwise a file of inputs could be any secret, and a pattern could list any fol
 """
 
 import os
-import re
+from collections.abc import Sequence
 from contextlib import closing
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.exec.inputs.sources import Input, make_inputs, read_inputs
+from econode.exec.display import Display
+from econode.exec.inputs.patterns import list_matches
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.inputs.sources import Input, list_hints, make_inputs, read_inputs
 from econode.folders.consent import Consent
 from econode.folders.project import Project
 from econode.folders.scope import is_within
 from econode.folders.surveying import preview_project
+from econode.formats.commands.manifest import Kind
 from econode.problem import Problem
 from econode.text.wording import flag
 
 
-def read_given_inputs(options: Options, consent: Consent) -> list[Input]:
-    """The inputs of `each`, from any interface. Raises Problem."""
-    source = options.each
-    assert source is not None
-    is_confined = options.interface is Interface.MCP
-    if not isinstance(source, str):
-        inputs = make_inputs(source)
-    else:
-        if is_confined:
-            _check_source(source, consent)
-        inputs = read_inputs(source, options.argv, options.has_columns)
-    if is_confined and not all(_is_inside(each.text, consent) for each in inputs):
-        raise _make_refusal("an input")
+def read_checked(options: Options, consent: Consent, display: Display) -> list[Input]:
+    """The inputs of a sweep, once each is known to fit its command. Raises Problem."""
+    inputs = _read_given(options, consent)
+    for number, (text, columns) in enumerate(inputs, 1):
+        fill_placeholders(options.argv, text, number, columns)
+    for hint in list_hints(options.argv, inputs, options.has_columns):
+        display.print_status_once(hint)
     return inputs
 
 
-def _check_source(source: str, consent: Consent) -> None:
-    # The start of a pattern is checked first, so that no refusal tells what exists outside.
-    start = re.split(r"[*?[]", source)[0]
-    if source.startswith("~") or ".." in source.split("/") or not _is_inside(start, consent):
-        raise _make_refusal("the pattern or file")
-    if not os.path.exists(source) or os.path.isdir(source):
-        return
-    scope = consent.make_scope(())
-    with closing(Project(os.fsdecode(scope.root), token=consent.token)) as project:
-        scan, _ = preview_project(project, scope)
-    if scope.to_relative(os.path.realpath(os.fsencode(source))) not in scan.entries:
-        detail = f"expected a file that goes to partners, got {source!r}, which stays here"
-        raise Problem("invalid-request", detail, where=flag("--each"), remedy="list the inputs")
+def _read_given(options: Options, consent: Consent) -> list[Input]:
+    source = options.each
+    assert source is not None
+    if options.interface is Interface.MCP:
+        return _read_confined(source, options, consent)
+    if isinstance(source, str):
+        return read_inputs(source, options.argv, options.has_columns)
+    return make_inputs(source)
 
 
-def _is_inside(text: str, consent: Consent) -> bool:
-    return is_within(os.path.realpath(os.fsencode(text or ".")), consent.working_folder)
-
-
-def _make_refusal(subject: str) -> Problem:
-    detail = f"{subject} leads outside the project's folder"
-    return Problem("invalid-request", detail, where=flag("--each"), remedy="use relative paths")
+def _read_confined(source: str | Sequence[str], options: Options, consent: Consent) -> list[Input]:
+    """A file or a match counts only if it goes to partners. So no response tells of any other."""
+    if not isinstance(source, str):
+        inputs = make_inputs(source)
+    else:
+        scope = consent.make_scope(())
+        with closing(Project(os.fsdecode(scope.root), token=consent.token)) as project:
+            sent = preview_project(project, scope)[0].entries
+        entry = sent.get(scope.to_relative(os.path.abspath(os.fsencode(source))))
+        if entry is not None and entry.kind is Kind.FILE:
+            inputs = read_inputs(source, options.argv)
+        else:
+            kinds = {path: each.kind for path, each in sent.items()}
+            inputs = make_inputs(list_matches(source, scope, kinds))
+    if not inputs:
+        detail = (
+            f"expected a pattern or a file among those that go to partners, got {source!r:.200}"
+        )
+        raise Problem("no-input", detail, where=flag("--each"), remedy="list the inputs")
+    for text, _ in inputs:  # a sweep looks each input up, to send the file that it names
+        if not is_within(os.path.realpath(os.fsencode(text)), consent.working_folder):
+            detail = f"the input {text!r:.200} would name a path outside the project's folder"
+            remedy = "put a constant start, such as /, into the command"
+            raise Problem("invalid-request", detail, where=flag("--each"), remedy=remedy)
+    return inputs

@@ -40,22 +40,29 @@ def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> 
         )
         raise Problem("invalid-request", "the shell has expanded the pattern", remedy=remedy)
     is_file = source == "-" or (os.path.exists(source) and not os.path.isdir(source))
-    if has_columns:
-        if not is_file:
-            raise _make_missing_table_problem(source)
-        name = "standard input" if source == "-" else source
-        rows = parse_table(_read_bytes(source), name, list_braced_words(argv))
-        return [Input(row.format_line(), row) for row in rows]
     if is_file:
-        data = to_utf8(_read_bytes(source))
-        if b"\0" in data:
-            detail = f"expected lines of text in {source}, got binary data"
-            raise Problem("invalid-request", detail, remedy=_QUOTING_HINT)
-        texts = [os.fsdecode(line) for line in data.splitlines() if line.strip()]
-    else:
-        matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
-        paths = (path for path in matches if RESULTS_FOLDER not in Path(path).parts[:-1])
-        texts = [f"./{path}" if path.startswith("-") else path for path in paths]
+        return parse_inputs(_read_bytes(source), source, argv, has_columns)
+    if has_columns:
+        raise _make_missing_table_problem(source)
+    matches = sorted(glob.glob(os.path.expanduser(source), recursive=True))
+    paths = (path for path in matches if RESULTS_FOLDER not in Path(path).parts[:-1])
+    return require_inputs([f"./{path}" if path.startswith("-") else path for path in paths], source)
+
+
+def parse_inputs(data: bytes, source: str, argv: Sequence[str], has_columns: bool) -> list[Input]:
+    """The lines or rows in the content of the file `source`. Raises Problem."""
+    if has_columns:
+        name = "standard input" if source == "-" else source
+        rows = parse_table(data, name, list_braced_words(argv))
+        return [Input(row.format_line(), row) for row in rows]
+    data = to_utf8(data)
+    if b"\0" in data:
+        detail = f"expected lines of text in {source}, got binary data"
+        raise Problem("invalid-request", detail, remedy=_QUOTING_HINT)
+    return require_inputs([os.fsdecode(x) for x in data.splitlines() if x.strip()], source)
+
+
+def require_inputs(texts: Sequence[str], source: str) -> list[Input]:
     if not texts:
         detail = f"expected a pattern with matches, or a file of lines, got {source!r}"
         raise Problem("no-input", detail, where=flag("--each"))

@@ -63,17 +63,21 @@ def list_cache_variables(shipment: Shipment) -> dict[str, str]:
     return variables
 
 
-def read_time_zone(variable: str | None) -> tuple[str, str]:
-    """A value for TZ that works elsewhere, and the zone's present rule in POSIX's form."""
-    name = _LOCAL_ZONE if variable is None else variable.removeprefix(":")
-    path = os.path.join(_ZONES, name)
-    rule = ""
-    with suppress(OSError), open(path, "rb") as file:
+def read_zone_rule(name: str) -> str:
+    """The present rule, in POSIX's form, of a zone or a zone's file; empty if there is none."""
+    with suppress(OSError), open(os.path.join(_ZONES, name), "rb") as file:
         content = file.read(1 << 20)
         if content.startswith(b"TZif") and content.endswith(b"\n"):
-            rule = content.split(b"\n")[-2][:200].decode("ascii", "ignore")
+            return content.split(b"\n")[-2][:200].decode("ascii", "ignore")
+    return ""
+
+
+def read_time_zone(variable: str | None) -> tuple[str, str]:
+    """A value for TZ that works elsewhere, and the zone's present rule."""
+    name = _LOCAL_ZONE if variable is None else variable.removeprefix(":")
+    rule = read_zone_rule(name)
     if name.startswith("/"):
-        name = os.path.realpath(path).partition("/zoneinfo/")[2] or rule or "UTC0"
+        name = os.path.realpath(name).partition("/zoneinfo/")[2] or rule or "UTC0"
     elif not rule and is_secret_variable("TZ", name, Secrets(os.environ)):
         name = "UTC0"  # as the C library reads a value that names no zone
     return name, rule

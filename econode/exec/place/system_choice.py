@@ -52,7 +52,7 @@ class SystemUse:
 class SystemChoice(NamedTuple):
     """Without a `use`, the seller's own system runs the command.
 
-    If that fails there, the user's `is_advised`.
+    With `is_advised`, a failure there gets the advice to use this machine's system.
     """
 
     use: SystemUse | None = None

@@ -13,6 +13,7 @@ from econode.exec.run import standard_input
 from econode.exec.run.orders import count_cores_to_buy
 from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
+from econode.folders.baseline import note_attendant
 from econode.folders.project import FileChanged
 from econode.formats.commands.messages import Order
 
@@ -59,6 +60,8 @@ def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
     has_input = not options.has_terminal and standard_input.has_input(job)
     order = order_upload(job, sent, has_input, follows)
     shipment.baseline.save(shipment.project.history, job.short_id)
+    if not options.is_detached:
+        note_attendant(shipment.project.history, job.short_id)
     if order.idle_s:
         from econode.folders.workspace_files import note_workspace
 

@@ -23,6 +23,8 @@ from econode.exec import routes, transfer
 from econode.exec.link import SellerFailed
 from econode.exec.sweeps.notes import explain_failure
 from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.resumption import Recorder
+from econode.exec.sweeps.run_records import stamp
 from econode.exec.sweeps.sweep import PackedSweep
 from econode.folders.placing import Report
 from econode.folders.shipment import Shipment
@@ -109,6 +111,13 @@ class Attendance:
             for item in sweep.pending
         }
         """For each input that has not succeeded, the reason to give if the sweep ends now."""
+        self._plans = {item: packed.plan_run(item) for item in sweep.pending}
+        self._reports: dict[Item, Report] = {}
+        """The deliveries of the runs that have yet to be recorded."""
+        project = packed.cargo.shipment.project
+        self._recorder = Recorder(
+            sweep.resume_log, sweep.job.short_id, project, sweep.list_skipped_keys()
+        )
         self.places: list[Place] = []
         self.expected = 0
         """The number of places that are being opened."""
@@ -251,6 +260,8 @@ class Attendance:
         with self._display.lock:
             if self.is_over.is_set():
                 return
+            failure = self._record(item, failure)
+            outcome = outcome if outcome.exit_code else replace(outcome, failure=failure)
             if failure and any(file.seek(0, 2) for file in output.values()):
                 self._display.print_status(f"the output of {item.text}, which has failed:")
             for stream, file in output.items():
@@ -265,8 +276,13 @@ class Attendance:
             else:
                 self.failures.pop(item, None)
                 self.done += 1
-                self._sweep.resume_log.note_success(item.key, item.text)
             place.results.append(_make_result(run, outcome))
+
+    def _record(self, item: Item, failure: str) -> str:
+        plan = self._plans[item]
+        if (report := self._reports.pop(item, None)) is None:  # it has changed the real folder
+            plan = replace(plan, stamps={path: stamp(path) for path in plan.stamps})
+        return self._recorder.note(item.key, plan, report or Report(), failure)
 
     @contextmanager
     def stop_if_undelivered(self, item: Item) -> Iterator[None]:
@@ -280,10 +296,11 @@ class Attendance:
             self.is_over.set()
             raise
 
-    def conclude(self, report: Report, outcome: Outcome) -> Outcome:
+    def conclude(self, item: Item, report: Report, outcome: Outcome) -> Outcome:
         """Add a run's delivery to the job's. The input fails if its files clash with another's."""
         with self._display.lock:
             self.report.add(report)
+            self._reports[item] = report
         return (
             outcome if outcome.exit_code else replace(outcome, failure=explain_failure(0, report))
         )

@@ -7,6 +7,8 @@ from contextlib import ExitStack, suppress
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
+import msgspec
+
 from econode.exec.deliver.reporter import has_failed, make_reporter
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, describe_cost
 from econode.exec.job import OpenJob
@@ -17,6 +19,7 @@ from econode.exec.routes import CANCEL, SHOW
 from econode.exec.sweeps.attendance import Attendance, HomePlace
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item
+from econode.exec.sweeps.run_records import Present, list_baseline, list_changed
 from econode.exec.sweeps.scout import Scout
 from econode.exec.sweeps.seller_places import Crew
 from econode.exec.sweeps.sweep import Sweep, interrupt_on_termination
@@ -40,7 +43,7 @@ def attend_sweep(sweep: Sweep, placer: Placer, packer: Packer, own: "OwnMachine 
     if not sweep.pending:
         count = len(sweep.items)
         job.display.print_status(f"{count} of {count} done" + _close(job, count, {}))
-        sweep.take_over_followers()
+        sweep.finish_without_runs()
         return 0
     with ExitStack() as cleanup:
         with job.fail_on_error():
@@ -52,6 +55,9 @@ def _gather(
     sweep: Sweep, placer: Placer, packer: Packer, own: "OwnMachine | None", cleanup: ExitStack
 ) -> Crew:
     job = sweep.job
+    if own is not None and sweep.has_partners_inputs():
+        job.display.print_status("no input runs on this machine, since a job has written them")
+        own = None
     candidates, problems = sweep.place(placer)
     runs_here = own is not None and bool(own.count_slots(sweep))
     if not (candidates or runs_here):
@@ -95,20 +101,25 @@ class _Attendant:
         self._attendance = crew.attendance
         self._job = self._sweep.job
         self._display = self._job.display
+        listing = list_baseline(self._shipment.baseline)
+        self._start = msgspec.structs.replace(crew.packed.describe_start(), listing=listing)
 
     def run(self) -> int:
         attendance = self._attendance
         try:
             self._announce()
+            self._note_start()
             if self._crew.home.slots:
                 attendance.places.append(self._crew.home)
             self._scout.start()
             self._follow()
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
+            self._note_written()
             if attendance.runs_by_location:
                 self._print_interruption()
             raise
+        self._note_written()
         if attendance.fatal_error is not None:
             self._stop(attendance.fatal_error)
             raise attendance.fatal_error
@@ -116,6 +127,23 @@ class _Attendant:
         if not attendance.failures:
             self._sweep.take_over_followers()
         return exit_code
+
+    def _note_start(self) -> None:
+        self._sweep.begin()
+        self._sweep.resume_log.note_start(self._job.short_id, self._start)
+
+    def _note_written(self) -> None:
+        """Runs in the real folder deliver nothing, so a second scan finds their results."""
+        if not (
+            self._crew.home.shares_real_folder
+            or (self._crew.home.slots and self._crew.packed.home_only)
+        ):
+            return
+        with suppress(Problem, OSError):  # without it, `--resume` only runs more inputs again
+            now = Present(self._shipment.project, self._shipment.scope).listing
+            written = sorted(list_changed(self._start.listing, now))
+            start = msgspec.structs.replace(self._start, listing=now, written=written)
+            self._sweep.resume_log.note_start(self._job.short_id, start)
 
     def _announce(self) -> None:
         packed, slots_here = self._crew.packed, self._crew.home.slots

@@ -10,6 +10,7 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from econode.exec import routes, transfer
+from econode.exec.inputs.inherited import describe_source
 from econode.exec.pack.packer import Packer
 from econode.exec.place.candidates import Candidate, announce_limits
 from econode.exec.place.placer import Placer
@@ -22,6 +23,7 @@ from econode.exec.run.remote_command import (
 )
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item, name_topic
+from econode.exec.sweeps.resumption import name_source
 from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
 from econode.folders.project import FileChanged
 from econode.formats.commands.manifest import Entry, count_bytes
@@ -100,10 +102,10 @@ class _Shares:
 def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
     """Returns the exit code. Raises Problem or OSError."""
     job = sweep.job
-    if not sweep.pending:
+    if not (sweep.pending or sweep.source):
         job.report(done=len(sweep.items), failed=0, closed=True)
         job.display.print_status("all inputs have succeeded before")
-        sweep.take_over_followers()
+        sweep.finish_without_runs()
         job.display.note_state(0)
         job.display.announce_detached(job.link.job)
         return 0
@@ -143,10 +145,21 @@ class _Detacher:
         self._sellers = shares
         self._shares = shares.by_peer
         self._recipes: dict[Item, bytes] = {}
+        source = self._sweep.source
+        self._source = source and describe_source(self._job.options, self._shipment.scope)
+        # Otherwise the arrays must stay open, and only the node can start them.
+        self._expects_same_inputs = (
+            bool(self._source and self._items and os.path.isfile(self._source.each))
+            and len(self._shares) == 1
+            and all(share.candidate.abilities.replaces_inputs for share in self._shares.values())
+        )
 
     def run(self) -> bool:
         """Hand the inputs over. Returns whether this machine may be off."""
-        chain = self._sweep.chain.plan(self._shipment) if self._sweep.chain else None
+        sweep, typed = self._sweep, self._job.consent.typed
+        chain = None
+        if sweep.chain is not None:
+            chain = sweep.chain.plan(self._shipment, typed, self._source, self._expects_same_inputs)
         self._save_notes()
         try:
             self._hand_over(self._place())
@@ -166,14 +179,18 @@ class _Detacher:
             inputs=list(map(self._note_input, self._items)),
             common=list(division.common) if division.hides_inputs else None,
             held_sets=dict(baseline.held_sets),
+            start=self._packed.describe_start(),
+            skipped=self._sweep.list_skipped_keys(),
+            source=self._source,
         )
         baseline.save(self._shipment.project.history, job.short_id)
         notes.save(self._shipment.project.history, job.short_id)
 
     def _note_input(self, item: Item) -> NotedInput:
-        fingerprint = self._sweep.resume_log.fingerprint(item.text)
         own = [entry.path for entry in self._list_own(item)]
-        return NotedInput(item.number, os.fsencode(item.text), item.key, fingerprint, own)
+        return NotedInput(
+            item.number, os.fsencode(item.text), item.key, b"", own, self._packed.plan_run(item)
+        )
 
     def _list_own(self, item: Item) -> Collection[Entry]:
         return self._packed.get_own(item).values()
@@ -240,7 +257,10 @@ class _Detacher:
 
     def _describe(self, item: Item, seller: str, may_move: bool) -> SweepInput:
         words, variables = self._sweep.encode_command(item)
-        return SweepInput(words, tuple(variables.items()), self._recipes[item], seller, may_move)
+        text = os.fsencode(item.text) if self._source else b""
+        return SweepInput(
+            words, tuple(variables.items()), self._recipes[item], seller, may_move, text
+        )
 
     def _hand_over(self, planned: tuple[SweepInput, ...]) -> None:
         """Give the node the plan, and wait until the sellers have stored every input."""
@@ -255,9 +275,11 @@ class _Detacher:
             arrays,
             planned,
             self._job.options.may_retry,
+            awaits_inputs=bool(self._source) and not self._expects_same_inputs,
         )
         shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
-        self._sweep.resume_log.note_detached(link.job)
+        self._sweep.begin()
+        self._sweep.resume_log.note_detached(link.job, name_source(self._job.options))
         while shown.moving:
             left = format_count(len(shown.moving), "input")
             self._display.show_progress(f"waiting until the partners have {left} more")
@@ -269,10 +291,11 @@ class _Detacher:
             share = self._shares[part.seller]
             if problem := share.command.find_problem():
                 raise problem
-            if not part.inputs:  # it only stands by for inputs that move
+            if not part.inputs and planned:  # it only stands by for inputs that move
                 continue
             rate = 3_600 * share.bid.rate * self._sweep.cores
             price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
-            where = f"{format_count(len(part.inputs), 'input')} at {share.command.seller.name}"
+            count = format_count(len(part.inputs), "input") if planned else "inputs"
+            where = f"{count} at {share.command.seller.name}"
             self._display.print_status(f"job {self._job.short_id} runs {where}, {price}")
             announce_limits(self._job, share.candidate)

@@ -4,22 +4,34 @@ import os
 
 import msgspec
 
+from econode.exec import routes
+from econode.exec.display import shorten
+from econode.exec.link import Link
+from econode.exec.sweeps.resume_log import make_items
+from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
+from econode.folders.baseline import load_baseline
 from econode.folders.history import History
 from econode.folders.placing import Report
 from econode.problem import Problem
 from econode.project.policy import Hold
+from econode.schemas.starts import InputSource
 
 TRANSFERS_AT_ONCE = 4
+OWN_NAMES = "give each run its own file, or create a shared log beforehand"
 
 
 class NotedInput(msgspec.Struct, frozen=True, array_like=True):
-    """`key` and `fingerprint` are for `--resume`. Only this input's run has the `own` paths."""
+    """Only this input's run has the `own` paths. `key` and `plan` are for `--resume`.
+
+    Release 0.6.0 has noted the input's `fingerprint` instead of a plan.
+    """
 
     number: int
     text: bytes
     key: bytes
     fingerprint: bytes
     own: list[bytes]
+    plan: RunPlan | None = None
 
 
 class SweepNotes(msgspec.Struct, frozen=True):
@@ -30,6 +42,11 @@ class SweepNotes(msgspec.Struct, frozen=True):
     inputs: list[NotedInput]
     common: list[bytes] | None
     held_sets: dict[bytes, list[bytes]]
+    start: SweepStart | None = None
+    """Without its listing, which a follower knows only once its predecessors are fetched."""
+    skipped: list[bytes] = []
+    source: InputSource | None = None
+    """That of a sweep whose `inputs` its predecessors may still change."""
 
     def save(self, history: History, job: str) -> None:
         history.put(f"job {job}", {b"sweep": msgspec.msgpack.encode(self)})
@@ -42,6 +59,29 @@ def load_notes(history: History, job: str) -> SweepNotes:
     detail = f"the folder of job {job} is gone, or this user has no record of its inputs"
     remedy = "put the folder back, and fetch with the user and the ECONODE_CACHE that began the job"
     raise Problem("not-found", detail, remedy=remedy)
+
+
+def update_notes(link: Link, history: History, job: str) -> SweepNotes:
+    """Like `load_notes`, with the inputs that the job has taken from its predecessors by now."""
+    notes = load_notes(history, shorten(job))
+    if notes.source is None or notes.start is None:
+        return notes
+    if not (inherited := link.call(routes.SWEEP, prefix=job, first=0).inherited):
+        return notes
+    planner = Planner(list(map(os.fsdecode, notes.source.argv)), notes.start.scope)
+    own = {each.text: each.own for each in notes.inputs}
+    items = make_items((os.fsdecode(each.text), {}) for each in inherited)
+    sent = load_baseline(history, shorten(job)).sent
+    inputs = []
+    for item, each in zip(items, inherited, strict=True):
+        variables = {os.fsdecode(name): os.fsdecode(value) for name, value in each.variables}
+        plan = planner.plan(list(map(os.fsdecode, each.argv)), variables, sent)
+        inputs.append(
+            NotedInput(item.number, each.text, item.key, b"", own.get(each.text, []), plan)
+        )
+    notes = msgspec.structs.replace(notes, inputs=inputs, source=None)
+    notes.save(history, shorten(job))
+    return notes
 
 
 def load_failures(history: History, job: str) -> dict[int, str]:
@@ -60,5 +100,5 @@ def explain_failure(exit_code: int, report: Report) -> str:
         return f"exit code {exit_code}"
     if clashes := [held.entry.path for held in report.held if held.reason is Hold.CHANGED]:
         name = os.fsdecode(os.path.basename(clashes[0]))
-        return f"another run has written {name} too (a shared log must exist beforehand)"
+        return f"another run has written {name} too; {OWN_NAMES}"
     return ""

@@ -10,6 +10,8 @@ from contextlib import closing
 from dataclasses import replace
 from functools import partial
 
+import msgspec
+
 from econode.exec import routes
 from econode.exec.display import describe_cost, shorten
 from econode.exec.link import Link, Seller
@@ -22,10 +24,12 @@ from econode.exec.sweeps.notes import (
     TRANSFERS_AT_ONCE,
     explain_failure,
     load_failures,
-    load_notes,
     note_failure,
+    update_notes,
 )
 from econode.exec.sweeps.resume_log import ResumeLog
+from econode.exec.sweeps.resumption import Recorder
+from econode.exec.sweeps.run_records import list_baseline
 from econode.folders.baseline import note_delivered
 from econode.folders.delivery import Delivery
 from econode.folders.inheriting import load_start, note_left
@@ -68,12 +72,13 @@ class SweepFetch:
         self._id = shorten(job.id)
         self._project = project
         self._history = project.history
-        self._notes = load_notes(self._history, self._id)
+        self._notes = update_notes(link, self._history, job.id)
         self._failures: dict[int, str] = {}
         """Why each fetched input has failed; empty for a success."""
         baseline, self._inherited = load_start(project, self._id)
         self._baseline = replace(baseline, held_sets=self._notes.held_sets)
         self._resume_log = ResumeLog(self._notes.working_folder, self._notes.resume_topic)
+        self._recorder = Recorder(self._resume_log, self._id, project, self._notes.skipped)
         self.report = Report()
         self.problems: list[Problem] = []
 
@@ -81,7 +86,10 @@ class SweepFetch:
         """Deliver the new results, and list the failed inputs. Returns the job's state in words."""
         with closing(self._resume_log), self._history.lock("fetching"):
             self._failures = load_failures(self._history, self._id)
+            if self._job.chain:  # nothing has begun, and its inputs may yet change
+                return f"it has not begun: {self._link.name_peers_in(self._job.waits)}"
             if not self._baseline.is_delivered:
+                self._note_start()
                 self._fetch_all()
             left = len(self._notes.inputs) - len(self._failures)
             has_all = not (self._job.state == "running" or self.problems)
@@ -92,6 +100,11 @@ class SweepFetch:
                 self._link.call(routes.SWEEP_RECEIPT, receipt, prefix=self._job.id)
                 note_delivered(self._history, self._id)
         return self._summarize(0 if self._baseline.is_delivered else left)
+
+    def _note_start(self) -> None:
+        if (start := self._notes.start) is not None:
+            listing = list_baseline(self._baseline)
+            self._resume_log.note_start(self._id, msgspec.structs.replace(start, listing=listing))
 
     def _summarize(self, left: int) -> Text:
         failed = sorted(index for index, failure in self._failures.items() if failure)
@@ -158,7 +171,9 @@ class SweepFetch:
         baseline = self._baseline
         if self._notes.common is not None:
             baseline = baseline.narrow([*self._notes.common, *noted.own, *self._inherited])
-        is_unchanged = self._resume_log.fingerprint(noted.text) == noted.fingerprint
+        is_old_success = (
+            not noted.plan and self._resume_log.stamp_input(noted.text) == noted.fingerprint
+        )
         run = Run(self._id, seller.peer, is_trusted, baseline, str(noted.number))
         delivery = Delivery(self._project, run)
         # After a broken fetch, a merged file would count as this run's own, and be replaced.
@@ -172,9 +187,11 @@ class SweepFetch:
         failure = explain_failure(outcome.exit_code, report)
         if not outcome.exit_code:
             note_left(self._history, self._id, command.changes)
+        if noted.plan is not None:
+            failure = self._recorder.note(noted.key, noted.plan, report, failure)
+        elif is_old_success and not failure:
+            self._resume_log.note_old_success(noted.key, noted.text)
         self._note(index, failure and f"{failure}, at {seller.name}")
-        if is_unchanged and not failure:
-            self._resume_log.note_success(noted.key, noted.text)
         with self._link.display.lock:
             self.report.add(report)
 

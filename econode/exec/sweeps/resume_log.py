@@ -1,17 +1,22 @@
-"""Remembers which inputs of `econode exec --each` have succeeded, for `--resume`."""
+"""Stores the records of one sweep's command in one folder, for `--resume`."""
 
 import hashlib
 import os
+import time
 from collections import Counter
-from collections.abc import Iterable, Mapping
-from contextlib import suppress
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 
+import msgspec
+
 from econode.exec.describe.options import Options
+from econode.exec.display import shorten
+from econode.exec.sweeps.run_records import RunRecord, SweepStart, stamp
 from econode.folders.history import History
 
 _DETACHED_KEY = b"detached"
 _FETCHED_KEY = b"fetched"
+_UNUSED_STARTS_KEPT = 4
 
 
 @dataclass(frozen=True, eq=False)
@@ -43,56 +48,105 @@ def name_topic(options: Options, token: str) -> str:
     return f"job each {hashlib.sha256(command.encode()).hexdigest()}"
 
 
+class EarlierJob(msgspec.Struct, frozen=True):
+    """A detached job of the command. `source` is its file or pattern; empty if it had neither."""
+
+    source: bytes = b""
+    is_fetched: bool = False
+
+
 class ResumeLog:
-    """The successes of one command in one working folder. Methods raise Problem."""
+    """The records of one command in one working folder. Methods raise Problem.
+
+    A record stays until its input is about to run again. So sweeps that share a command but not
+    their inputs leave each other alone.
+    """
 
     def __init__(self, folder: bytes, topic: str) -> None:
         self._folder = folder
-        self._topic = topic
+        self._old_topic = topic
+        """Release 0.6.0 has here a stamp for each success, and its last detached job."""
+        self._runs_topic = f"{topic} runs"
+        self._starts_topic = f"{topic} starts"
+        self._jobs_topic = f"{topic} jobs"
         self._history = History(os.fsdecode(folder))
 
     def close(self) -> None:
         self._history.close()
 
-    def clear(self) -> None:
-        self._history.forget(self._topic)
+    # --- runs -------------------------------------------------------------------------------------
 
-    def list_unfinished(self, items: Iterable[Item]) -> list[Item]:
-        finished = self._history.read(self._topic)
-        return [
-            item
-            for item in items
-            if item.key not in finished or finished[item.key] != self.fingerprint(item.text)
-        ]
+    def read_runs(self) -> dict[bytes, RunRecord]:
+        """By the keys of their inputs."""
+        stored = self._history.read(self._runs_topic)
+        return {key: msgspec.msgpack.decode(data, type=RunRecord) for key, data in stored.items()}
 
-    def note_success(self, key: bytes, text: str | bytes) -> None:
-        self._history.put(self._topic, {key: self.fingerprint(text)})
+    def note_run(self, key: bytes, record: RunRecord) -> None:
+        self._history.put(self._runs_topic, {key: msgspec.msgpack.encode(record)})
 
-    def find_detached(self) -> str:
-        """The id of a detached job whose successes are not noted yet, or an empty string."""
-        return (self._history.get(self._topic, _DETACHED_KEY) or b"").decode()
+    def forget_runs(self, keys: Collection[bytes]) -> None:
+        """Call this once the inputs with these keys are about to run."""
+        self._history.forget(self._runs_topic, keys)
+        self._history.forget(self._old_topic, keys)
+        used = {record.job.encode() for record in self.read_runs().values()}
+        used |= {shorten(job).encode() for job in self.list_jobs()}
+        old = [job for job in self._history.list_keys(self._starts_topic) if job not in used]
+        # An attended job of another sweep may have no record yet, so the newest starts stay.
+        self._history.forget(self._starts_topic, old[:-_UNUSED_STARTS_KEPT])
 
-    def find_fetched(self) -> str:
-        """The id of the last detached job whose successes are noted, or an empty string."""
-        return (self._history.get(self._topic, _FETCHED_KEY) or b"").decode()
+    def read_start(self, job: str) -> SweepStart | None:
+        stored = self._history.get(self._starts_topic, job.encode())
+        return msgspec.msgpack.decode(stored, type=SweepStart) if stored else None
 
-    def note_detached(self, job: str) -> None:
-        self._history.put(self._topic, {_DETACHED_KEY: job.encode()})
+    def note_start(self, job: str, start: SweepStart) -> None:
+        self._history.put(self._starts_topic, {job.encode(): msgspec.msgpack.encode(start)})
+
+    # --- the records of release 0.6.0 -------------------------------------------------------------
+
+    def list_old_successes(self, items: Iterable[Item]) -> list[Item]:
+        stamps = self._history.read(self._old_topic)
+        return [x for x in items if x.key in stamps and stamps[x.key] == self.stamp_input(x.text)]
+
+    def note_old_success(self, key: bytes, text: bytes) -> None:
+        self._history.put(self._old_topic, {key: self.stamp_input(text)})
+
+    def stamp_input(self, text: str | bytes) -> bytes:
+        prefix = b"" if os.path.isabs(text) else self._folder + b"/"
+        return stamp(prefix + os.fsencode(text), prefix)
+
+    # --- detached jobs ----------------------------------------------------------------------------
+
+    def list_jobs(self) -> dict[str, EarlierJob]:
+        """By their whole ids, the oldest first."""
+        jobs = {
+            job.decode(): EarlierJob(is_fetched=key == _FETCHED_KEY)
+            for key in (_FETCHED_KEY, _DETACHED_KEY)
+            if (job := self._history.get(self._old_topic, key))
+        }
+        stored = self._history.read(self._jobs_topic).items()
+        decoded = (
+            (x.decode(), msgspec.msgpack.decode(y, type=tuple[int, EarlierJob])) for x, y in stored
+        )
+        return jobs | {job: note for job, (_, note) in sorted(decoded, key=lambda x: x[1][0])}
+
+    def note_detached(self, job: str, source: bytes) -> None:
+        self._put_job(job, time.time_ns(), EarlierJob(source))
 
     def note_fetched(self, job: str) -> None:
-        if self.find_detached() == job:
-            self._history.put(self._topic, {_FETCHED_KEY: job.encode()})
-            self._history.forget(self._topic, [_DETACHED_KEY])
+        if stored := self._history.get(self._jobs_topic, job.encode()):
+            began_ns, note = msgspec.msgpack.decode(stored, type=tuple[int, EarlierJob])
+            self._put_job(job, began_ns, EarlierJob(note.source, is_fetched=True))
+        elif self._history.get(self._old_topic, _DETACHED_KEY) == job.encode():
+            self._history.put(self._old_topic, {_FETCHED_KEY: job.encode()})
+            self._history.forget(self._old_topic, [_DETACHED_KEY])
 
-    def fingerprint(self, text: str | bytes) -> bytes:
-        """A digest that changes with the input's file, or with any file in its folder."""
-        prefix = b"" if os.path.isabs(text) else self._folder + b"/"
-        root = prefix + os.fsencode(text)
-        paths = [os.path.join(top, name) for top, _, names in os.walk(root) for name in names]
-        digest = hashlib.sha256()
-        for path in sorted([root, *paths]):
-            with suppress(OSError):  # it is gone, which also shows in the digest
-                status = os.stat(path)
-                facts = path.removeprefix(prefix), status.st_size, status.st_mtime_ns
-                digest.update(repr(facts).encode())
-        return digest.digest()
+    def _put_job(self, job: str, began_ns: int, note: EarlierJob) -> None:
+        self._history.put(
+            self._jobs_topic, {job.encode(): msgspec.msgpack.encode((began_ns, note))}
+        )
+
+    def forget_jobs(self, jobs: Collection[str]) -> None:
+        self._history.forget(self._jobs_topic, [job.encode() for job in jobs])
+        for key in (_FETCHED_KEY, _DETACHED_KEY):
+            if (self._history.get(self._old_topic, key) or b"").decode() in jobs:
+                self._history.forget(self._old_topic, [key])

@@ -121,7 +121,7 @@ class SellerPlace(Place):
         if sampler is not None and sampler.draws(self._seller.peer):
             unsent = self._files.unsent
             checked = sampler.check(item, self._parcel, unsent, command, outcome, output)
-            return self._attendance.conclude(*checked)
+            return self._attendance.conclude(item, *checked)
         baseline = self._packed.make_baseline(item, self._files.unsent)
         with self._transfers, self._attendance.stop_if_undelivered(item):
             seller = command.seller
@@ -134,7 +134,7 @@ class SellerPlace(Place):
             )
             delivery = Delivery(self._parcel.shipment.project, run)
             report = command.fetch(outcome, delivery, None)
-        return self._attendance.conclude(report, outcome)
+        return self._attendance.conclude(item, report, outcome)
 
 
 class ArrayPlace(SellerPlace):

@@ -12,7 +12,8 @@ from econode.exec import routes
 from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
-from econode.exec.display import shorten
+from econode.exec.inputs.confinement import read_checked
+from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
@@ -25,7 +26,9 @@ from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.sweeps.division import Division, find_path
 from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
-from econode.folders.baseline import Baseline
+from econode.exec.sweeps.resumption import Earlier, find_skips, list_earlier, name_source
+from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
+from econode.folders.baseline import Baseline, Terms
 from econode.folders.inheriting import list_followers
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry
@@ -33,6 +36,9 @@ from econode.formats.commands.messages import Done
 from econode.formats.commands.queue_messages import Add
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
+from econode.schemas.starts import InputSource
+from econode.schemas.sweeps import SWEEP_INPUTS_MAX
+from econode.text.quantities import format_count
 from econode.text.wording import flag
 
 
@@ -44,76 +50,158 @@ def interrupt_on_termination() -> None:
 
 
 class Sweep:
-    """The inputs of one job. Those that have not succeeded before are `pending`.
+    """The inputs of one job. Those that `--resume` does not skip are `pending`.
 
-    Making one fetches the jobs that it resumes or follows. Methods raise Problem.
+    Making one fetches the jobs that it resumes or follows. With a `source`, the jobs of its `chain`
+    may still change its inputs. `items` are `given` unless the job follows others.
+    Methods raise Problem.
     """
 
-    def __init__(self, job: OpenJob, given: Sequence[Input]) -> None:
+    def __init__(self, job: OpenJob, given: Sequence[Input] | None) -> None:
         self.job = job
-        self.cores = job.options.cores or 1
-        self.items = make_items(given)
-        self.program = self.fill_command(self.items[0])[0][0]
-        self.resume_log = ResumeLog(os.getcwdb(), name_topic(job.options, job.consent.token))
-        if not job.options.resumes:
-            self.resume_log.clear()
-        self._resumed = self._fetch_resumed()
+        options = job.options
+        self.cores = options.cores or 1
+        self.resume_log = ResumeLog(os.getcwdb(), name_topic(options, job.consent.token))
         self.chain = resolve_after(job)
-        self.pending = self.resume_log.list_unfinished(self.items)
+        self.items = self._read_items(given)
+        self._earlier = list_earlier(
+            self.resume_log, name_source(options), self.items, self._open_earlier
+        )
+        if options.resumes and self._fetch_earlier():  # that has fetched their predecessors, too
+            self.chain = resolve_after(job)
+            self.items = self._read_items(given)
+        self.program = self.fill_command(self.items[0])[0][0] if self.items else options.argv[0]
+        self.pending = self._list_pending()
+        if given is None and self.items:
+            job.note_total(len(self.items))
 
     def close(self) -> None:
         self.resume_log.close()
 
-    def _fetch_resumed(self) -> str:
-        """Deliver the results of the last detached try, since only delivered inputs are skipped.
+    @property
+    def source(self) -> InputSource | None:
+        scope = self.job.consent.make_scope(self.job.consent.proposed)
+        if self.chain is None or not may_inherit(self.job.options, scope):
+            return None
+        return describe_source(self.job.options, scope)
 
-        Returns the short id of that job; empty if there is none.
-        """
-        link = self.job.link
-        unfetched = self.resume_log.find_detached()
-        if not (id_ := unfetched or self.resume_log.find_fetched()):
-            return ""
+    def _read_items(self, given: Sequence[Input] | None) -> list[Item]:
         try:
-            job = link.call(routes.SHOW, prefix=id_)
-            link.call(routes.SWEEP, prefix=id_)
-        except Problem as problem:
-            if problem.type == "not-found":  # nothing can be fetched any more
-                return ""
-            raise
-        short_id = shorten(id_)
-        if unfetched and job.state != "running":
-            link.display.print_status(f"first, the results of job {short_id}:")
-            fetch_earlier(link, id_)
-        if self.resume_log.find_detached():
-            detail = (
-                f"the detached job {short_id} has these inputs, and its results are not all here"
+            return make_items(
+                read_checked(self.job.options, self.job.consent, self.job.display)
+                if given is None
+                else given
             )
-            remedy = f"wait for it, or run: econode job cancel {short_id}"
-            raise Problem("invalid-request", detail, where=flag("--resume"), remedy=remedy)
-        return short_id
+        except Problem as problem:
+            if problem.type == "no-input" and self.source is not None:
+                return []
+            raise
+
+    def _list_pending(self) -> list[Item]:
+        job = self.job
+        if not job.options.resumes:
+            return self.items
+        if self.chain is not None and (self.source is not None or self.chain.has_unfetched()):
+            line = " skips nothing, since the jobs before this one may change any input's files"
+            job.display.print_status(flag("--resume") + line)
+            return self.items
+        skips = find_skips(
+            self.resume_log, job.options, self.items, self.fill_command, job.open_project
+        )
+        for remark in skips.describe(os.getcwdb()):
+            job.display.print_status(remark)
+        return [item for item in self.items if item not in skips.items]
+
+    def list_skipped_keys(self) -> list[bytes]:
+        pending = set(self.pending)
+        return [item.key for item in self.items if item not in pending]
+
+    def has_partners_inputs(self) -> bool:
+        """Whether the jobs that this one follows may have written its inputs, or their names."""
+        options = self.job.options
+        if not (options.after and name_source(options)):
+            return False
+        paths = (
+            [name_source(options)]
+            if os.path.isfile(name_source(options))
+            else [os.fsencode(x.text) for x in self.items]
+        )
+        roots = map(os.fsencode, self.job.consent.list_roots())
+        projects = map(self.job.open_project, roots)
+        delivered = {
+            project.prefix + x for project in projects for x in project.history.read("delivered")
+        }
+        return not delivered.isdisjoint(map(os.path.abspath, paths))
+
+    # --- earlier jobs -----------------------------------------------------------------------------
+
+    def _open_earlier(self, job: str) -> Project | None:
+        link = self.job.link
+        try:
+            link.call(routes.SWEEP, prefix=job)
+            return self.job.open_project(os.fsencode(find_root(link, job)))
+        except Problem as problem:
+            if problem.type == "not-found":
+                return None
+            raise
+
+    def _fetch_earlier(self) -> bool:
+        """Deliver the results of detached tries, since only delivered inputs are skipped."""
+        link = self.job.link
+        unfetched = [each for each in self._earlier if not each.is_fetched]
+        for each in unfetched:
+            if link.call(routes.SHOW, prefix=each.id).state != "running":
+                link.display.print_status(f"first, the results of job {each.short_id}:")
+                fetch_earlier(link, each.id)
+            if not self.resume_log.list_jobs()[each.id].is_fetched:
+                detail = f"the detached job {each.short_id} has these inputs"
+                detail += ", and its results are not all here"
+                remedy = f"wait for it, or run: econode job cancel {each.short_id}"
+                raise Problem("invalid-request", detail, where=flag("--resume"), remedy=remedy)
+        return bool(unfetched)
+
+    def begin(self) -> None:
+        """Drop the records that this job replaces. Call this once its runs can start."""
+        self.resume_log.forget_runs([item.key for item in self.pending])
+        if not self.job.options.resumes:
+            self.resume_log.forget_jobs(
+                [each.id for each in self._earlier if each.has_same_source or self._covers(each)]
+            )
+
+    def _covers(self, earlier: Earlier) -> bool:
+        return {item.key for item in self.items}.issuperset(earlier.keys)
 
     def take_over_followers(self) -> None:
         """Call this once the job is detached, or has succeeded."""
-        if self._resumed:
-            pass_followers(self.job.link, self._open_resumed(), self._resumed, self.job.short_id)
+        records = self.resume_log.read_runs()
+        for each in self._earlier if self.job.options.resumes else ():
+            if not (left_out := each.list_left_out(self.items, records)):
+                pass_followers(self.job.link, each.project, each.short_id, self.job.short_id)
+            elif list_followers(each.project.history, each.short_id):
+                count = format_count(len(left_out), "failed input")
+                line = f"the jobs after job {each.short_id} still wait"
+                self.job.display.print_status(f"{line}, since this sweep lacks {count} of that")
 
-    def _open_resumed(self) -> Project:
-        return self.job.open_project(os.fsencode(find_root(self.job.link, self._resumed)))
+    def finish_without_runs(self) -> None:
+        """Let other jobs follow this one, which has nothing left to run."""
+        consent = self.job.consent
+        root = consent.find_scope(consent.list_sellers()).root
+        Baseline(Terms(), {}, {}).save(self.job.open_project(root).history, self.job.short_id)
+        self.take_over_followers()
+
+    # --- the stages -------------------------------------------------------------------------------
 
     def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
         return fill_placeholders(self.job.options.argv, item.text, item.number, item.columns)
 
     def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
-        """An input's words and variables, as a member of an array has them. Those of --env win."""
-        argv, variables = self.fill_command(item)
-        names = variables.keys() - self.job.options.variables.keys()
-        pairs = {os.fsencode(name): os.fsencode(variables[name]) for name in sorted(names)}
-        return tuple(map(os.fsencode, argv)), pairs
+        return encode_command(*self.fill_command(item), self.job.options.variables)
 
     def count_slots(self, bid: CommandBid, cores: int) -> int:
         """The inputs that run at once on so many of a seller's cores."""
         slots_by_memory = bid.memory_bytes // (self.job.options.memory_bytes or 1)
-        return min(cores // self.cores, slots_by_memory or 1, len(self.items))
+        count = SWEEP_INPUTS_MAX if self.source else len(self.items)
+        return min(cores // self.cores, slots_by_memory or 1, count)
 
     def place(self, placer: Placer) -> tuple[list[Candidate], list[Problem]]:
         """The sellers that can run the command, and why the others cannot."""
@@ -131,8 +219,8 @@ class Sweep:
         self, packer: Packer, candidates: Sequence[Candidate], runs_here: bool
     ) -> "PackedSweep":
         chained_jobs = [*(self.chain.predecessors if self.chain else ())]
-        if self._resumed:
-            chained_jobs += list_followers(self._open_resumed().history, self._resumed)
+        for each in self._earlier if self.job.options.resumes else ():
+            chained_jobs += list_followers(each.project.history, each.short_id)
         return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs))
 
 
@@ -152,6 +240,15 @@ class PackedSweep:
         self.home_only = {x for x in sweep.pending if not self._paths[x] and self._stays_here(x)}
         own_paths = set(self._paths.values())
         self.division = Division(shipment, own_paths, options.argv, options.shares_inputs)
+        self._planner = Planner(options.argv, shipment.scope)
+
+    def plan_run(self, item: Item) -> RunPlan:
+        return self._planner.plan(*self.sweep.fill_command(item), self.cargo.shipment.entries)
+
+    def describe_start(self) -> SweepStart:
+        """Without its listing."""
+        scope = self.cargo.shipment.scope
+        return SweepStart(scope, {}, self._planner.list_data(), self.sweep.job.options.is_checked)
 
     def _stays_here(self, item: Item) -> bool:
         is_included = os.path.abspath(os.fsencode(item.text)) in self.cargo.shipment.scan.included
@@ -195,7 +292,8 @@ class PackedSweep:
             follows=sweep.chain is not None,
             awaits_recovery=options.is_detached,
         )
-        array.buy(order, min(parcel.candidate.bid.cores, sweep.cores * len(sweep.pending)), options)
+        count = SWEEP_INPUTS_MAX if sweep.source else len(sweep.pending)
+        array.buy(order, min(parcel.candidate.bid.cores, sweep.cores * count), options)
 
 
 def await_array(array: RemoteCommand) -> None:

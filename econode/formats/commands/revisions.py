@@ -59,6 +59,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The seller takes steps and signals, and obeys an order's `idle_s`. Since 0.6.0."""
     runs_systems: bool
     """The seller obeys an order's `system` and `account`, and takes their files. Since 0.7.0."""
+    replaces_inputs: bool
+    """A closed array takes further commands while it waits for other jobs. Since 0.7.0."""
     names_phases: bool
     """A `Progress` has the kind of its phase. Since 0.7.0."""
 
@@ -83,6 +85,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             runs_images=revision >= _REVISION_OF_IMAGES,
             takes_steps=revision >= _REVISION_OF_IMAGES,
             runs_systems=revision >= _REVISION_OF_SYSTEMS,
+            replaces_inputs=revision >= _REVISION_OF_SYSTEMS,
             names_phases=revision >= _REVISION_OF_SYSTEMS,
         )
 

@@ -119,6 +119,14 @@ class JobRecord(msgspec.Struct):
     """When a seller last said that the job's first command still waits."""
     has_terminal: bool = False
     after: str | None = None
+    sweep: bytes = b""
+    """An encoded copy of a detached sweep's record, for backups. Its fetch drops it."""
+    inherited_inputs: bytes = b""
+    """The encoded inputs that a sweep has taken from the jobs before it."""
+
+    @property
+    def total(self) -> int | None:
+        return self.order.total if self.report.total is None else self.report.total
 
 
 @dataclass(slots=True, eq=False)
@@ -205,7 +213,7 @@ class Job:
         record = self.record
         report = self.record.report
         order = self.record.order
-        total = order.total if report.total is None else report.total
+        total = record.total
         if report.closed and report.done is not None:
             done = report.done
         else:

@@ -2,7 +2,8 @@
 
 A follower is bought at once, and waits at its sellers. If it and all its predecessors lie at one
 seller, that seller starts it (`followers`). Otherwise this service collects their changes, checks
-that each may travel, and sends them to the follower's sellers.
+that each may travel, and sends them to the follower's sellers. A sweep first gets the inputs that
+its file or pattern then has.
 
 Invariants:
 - `inherited` is stored before any seller gets it, and never changes. So all of a follower's runs
@@ -21,11 +22,13 @@ import msgspec
 import trio
 
 from econode.exec import transfer
+from econode.exec.inputs.inherited import find_table, list_commands
 from econode.folders.travelling import TravelFacts, TravelJudge
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.messages import WARE
 from econode.formats.commands.queue_messages import Follow, Following
-from econode.schemas.starts import ChainPlan
+from econode.schemas.starts import ChainPlan, InputSource
+from econode.schemas.sweeps import SweepInput
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
@@ -50,6 +53,8 @@ from protocols.runs.chains import merge
 _REMIND_SECONDS = 3_600.0
 """A seller ends a follower of which it has heard nothing for two weeks."""
 _RETRY_SECONDS = 3.0
+_REPLACING_SECONDS = 0.5
+_CAUSE_CHARS_MAX = 300
 _TELL_SECONDS = 10.0
 _OVERDUE_SECONDS = 60.0
 
@@ -76,6 +81,8 @@ class Chain(msgspec.Struct, eq=False):
     inherited: bytes = b""
     begun: set[bytes] = set()
     """The sales whose sellers have confirmed that it has its files."""
+    unordered: list[tuple[int, int]] = []
+    source: InputSource | None = None
 
 
 class Chains:
@@ -124,6 +131,8 @@ class Chains:
         sellers = {run.seller for run in self._list_sales(id_)}
         places = {peer for each in predecessors for peer in self._list_sellers(each)}
         is_local = len(sellers) == 1 and places == set(map(compute_peer_id, sellers))
+        # A seller knows neither which jobs are unordered, nor how to read inputs.
+        is_local &= not plan.unordered and (plan.source is None or plan.expects_same_inputs)
         chain = self._chains[id_] = Chain(
             id_,
             former.number + 1 if former else 1,
@@ -133,6 +142,8 @@ class Chains:
             is_local and not any(each.is_moving for each in predecessors),
             Stage.PAUSED if plan.obstacle else Stage.WAITING,
             plan.obstacle,
+            unordered=list(plan.unordered),
+            source=plan.source if self._sweeps.find(id_) else None,
         )
         job.record.after = predecessors[-1].record.id.hex() if predecessors else job.record.after
         self._jobs.save(job)
@@ -142,7 +153,9 @@ class Chains:
         self._describe(chain)
         if chain.is_local and chain.stage is Stage.WAITING:
             with trio.move_on_after(_TELL_SECONDS):
-                return all([await self._tell(chain, job, run) for run in self._list_sales(id_)])
+                are_told = [await self._tell(chain, job, run) for run in self._list_sales(id_)]
+                earlier = (self._chains.get(each) for each in chain.predecessors)
+                return all(are_told) and all(each is None or each.is_local for each in earlier)
         return False
 
     def _get_predecessor(self, follower: Job, prefix: str) -> Job:
@@ -288,11 +301,14 @@ class Chains:
         try:
             if chain.stage is Stage.RELEASED:
                 await self._save(chain)
+                if self._sweeps.is_replacing_inputs(chain.job, sale.id):
+                    pause_s = _REPLACING_SECONDS
+                    return False
                 request = msgspec.structs.replace(request, inherited=chain.inherited)
                 await trio.to_thread.run_sync(self._upload, seller, chain, limiter=self._threads)
             elif chain.is_local and chain.stage is Stage.WAITING:
                 after = tuple((id_, self._count_runs(id_)) for id_ in chain.predecessors)
-                request = msgspec.structs.replace(request, after=after, edited=chain.edited)
+                request = msgspec.structs.replace(request, after=after, edited=_guard(chain))
             response = await seller.request(request, Following)
             pause_s = _REMIND_SECONDS
             self._troubles.pop(key, None)
@@ -304,10 +320,11 @@ class Chains:
         if self._chains.get(chain.job) is chain:
             if response.has_begun:
                 chain.begun.add(sale.id)
-            elif request.after and response.conflict:
+            elif request.after and response.conflict and chain.source is None:
                 self._pause(chain, _describe_conflict(response.conflict))
-            elif request.after and self._is_overdue(chain):
-                # The seller may have dropped some results. `_release` finds out, and says so.
+            elif request.after and (response.conflict or self._is_overdue(chain)):
+                # The inputs may have changed, or the seller may have dropped some results.
+                # `_release` finds out.
                 chain.is_local = False
                 chain.number += 1
                 self._due_at[key] = 0.0
@@ -330,7 +347,8 @@ class Chains:
 
     def _pause(self, chain: Chain, cause: str) -> None:
         chain.stage = Stage.PAUSED
-        last = chain.predecessors[-1].hex()[:12]
+        # A job's fetch brings the jobs before it, too.
+        last = (chain.job if chain.unordered else chain.predecessors[-1]).hex()[:12]
         chain.reason = f"{cause}; it goes on after `econode job fetch {last}`"
         chain.reason = replace_unprintable(chain.reason)
         self._store.put(("chain", b"", chain.job), chain)
@@ -371,9 +389,39 @@ class Chains:
             self._troubles[chain] = cause
         elif cause:
             self._pause(chain, cause)
-        else:
+        elif chain.source is None or await self._take_inputs(chain, job, inherited):
             chain.inherited = inherited
             chain.stage = Stage.RELEASED
+
+    async def _take_inputs(self, chain: Chain, job: Job, inherited: bytes) -> bool:
+        """Give a sweep the inputs that its files now have. False if that has to be repeated."""
+        self._due_at[chain] = inf
+        try:
+            commands = await trio.to_thread.run_sync(
+                self._read_commands, chain, inherited, limiter=self._threads
+            )
+            is_current = self._chains.get(chain.job) is chain
+            is_taken = is_current and await self._sweeps.take_inputs(job, commands)
+            return is_taken and self._chains.get(chain.job) is chain
+        except (OSError, InvalidBytes) as error:
+            self._troubles[chain] = f"its inputs cannot be read: {_explain(error)}"
+        except Problem as problem:
+            cause = f"it has no inputs: {problem.detail}"[:_CAUSE_CHARS_MAX]
+            if chain.predecessors:
+                self._pause(chain, cause)
+            else:
+                self._troubles[chain] = f"{replace_unprintable(cause)}; cancel this job"
+        finally:
+            self._due_at[chain] = trio.current_time() + _RETRY_SECONDS
+        return False
+
+    def _read_commands(self, chain: Chain, inherited: bytes) -> list[SweepInput]:
+        """Blocks."""
+        assert chain.source is not None
+        changes = {entry.path: entry for entry in self._depot.store.read_manifest(inherited)}
+        return list_commands(
+            chain.source, changes, lambda entry: b"".join(read_chunks(self._depot.read, [entry]))
+        )
 
     def _merge(
         self, chain: Chain, sources: list[list[tuple[str, bytes]]], facts: bytes, targets: set[str]
@@ -387,7 +435,9 @@ class Chains:
                     makers[entry.path] = seller
                     yield entry
 
-        changes, conflicts = merge(list(map(read_changes, sources)), chain.edited)
+        changes, conflicts = merge(
+            list(map(read_changes, sources)), chain.edited, set(chain.unordered)
+        )
         if conflicts:
             return b"", _describe_conflict(conflicts[0].decode(errors="replace"))
         judge = TravelJudge(msgspec.msgpack.decode(facts, type=TravelFacts))
@@ -409,6 +459,11 @@ class Chains:
             file.writelines(read_chunks(self._depot.read, [entry]))
             file.flush()
             return judge.may_travel(entry, Path(file.name), maker, is_trusted)
+
+
+def _guard(chain: Chain) -> dict[bytes, bytes]:
+    """The edits, and a version of the file of inputs with which any change to it conflicts."""
+    return chain.edited | ({find_table(chain.source): b""} if chain.source else {})
 
 
 def _describe_conflict(path: str) -> str:

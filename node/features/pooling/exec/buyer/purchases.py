@@ -34,9 +34,11 @@ from econode.formats.commands.messages import (
     Outcome,
     Poll,
     Progress,
+    Refusal,
 )
 from econode.formats.commands.queue_messages import Follow
 from econode.formats.commands.states import RunState
+from econode.formats.commands.steps import StartStep
 from econode.formats.direct_packs import MS_MAX, Head, decode_input, encode_input
 from econode.formats.pack_format import InvalidPack
 from econode.schemas.commands import CommandLog, JobCover
@@ -63,6 +65,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import ServiceSet
+from node.services.avoided import AVOIDED
 from protocols.calls.rates import Rates
 from protocols.runs.urgency import raise_rate
 
@@ -256,7 +259,7 @@ class CommandPurchases:
         record = job.record
         if outcome.exit_code is not None:
             calls = outcome.tally.done + outcome.tally.failed if outcome.tally else 1
-            calls = min(calls, record.order.total or 1)
+            calls = min(calls, record.total or 1)
             self._jobs.note_direct(job, compute_peer_id(seller), calls)
         if record.command is None:
             self._node.services[Sweeps].note_outcome(record.id, sale, outcome)
@@ -304,6 +307,8 @@ class CommandPurchases:
         return await self.ask_seller(seller, job, request)
 
     async def ask_seller(self, seller: bytes, job: Job, request: bytes) -> bytes:
+        if seller in self._node.avoided and _carries_files(request):
+            return messages.encode(Refusal(f"it gets no further files, since {AVOIDED}"))
         self._note_request(job, request)
         self._asked_at[seller] = trio.current_time()
         self._node.dial("commands", self._asked_at)
@@ -345,6 +350,15 @@ def _has_moved(job: Job, run: bytes, outcome: Outcome) -> bool:
     """Whether a single command has left this run for another seller, so that its job stays open."""
     command = job.record.command
     return command is not None and (outcome.is_withdrawal or command.run != run.hex())
+
+
+def _carries_files(data: bytes) -> bool:
+    """Whether a request begins or continues an upload."""
+    with suppress(InvalidBytes):  # the seller refuses it
+        request = messages.decode(data, messages.Request)
+        is_edit = isinstance(request, StartStep) and bool(request.edits)
+        return is_edit or isinstance(request, messages.Offer | messages.Chunks)
+    return False
 
 
 def _confine_request(data: bytes, cache: int) -> bytes:

@@ -242,21 +242,24 @@ class Shepherd:
                 self._unanswered.discard(array)
                 if not sweep.note_withdrawn(array, set(response.runs)):
                     self.views[array].gives_none_until_s = trio.current_time() + REST_SECONDS / 4
-        if runs := tuple(array.disowned[:MEMBERS_AT_ONCE]):
+        if array.unsent and not sweep.is_attended:  # else the command sends them, with their files
+            await self._send_inputs(array)
+        # A closed array ends with its last run, so its new inputs must be there first.
+        awaits_new = bool(array.unsent or (sweep.unplaced and len(sweep.arrays) == 1))
+        if (runs := tuple(array.disowned[:MEMBERS_AT_ONCE])) and not awaits_new:
             await self.save()
             if isinstance(await self._ask(array.seller, Withdraw(runs)), Withdrawn):
                 del array.disowned[: len(runs)]
-        if array.unsent and not sweep.is_attended:  # else the command sends them, with their files
-            await self._send_inputs(array)
 
     async def _send_inputs(self, array: Array) -> None:
         sweep = self.sweep
+        await self.save()  # also the inputs, if they have just been replaced
         data = await self._store.read(("inputs", b"", sweep.job))
         inputs = msgspec.msgpack.decode(data, type=list[SweepInput])
         while array.unsent:
             batch = array.unsent[0]
             members = tuple(_make_member(sweep.compute_run_id(x), inputs[x]) for x in batch)
-            is_last = len(sweep.arrays) == len(array.unsent) == 1
+            is_last = len(sweep.arrays) == len(array.unsent) == 1 and not sweep.awaits_inputs
             await self.save()
             # A sale that has ended gets no request that could start anything.
             request = Add(array.sale, members, is_last)

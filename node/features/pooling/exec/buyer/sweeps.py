@@ -1,6 +1,7 @@
 """Stores this account's sweeps, gives each a `Shepherd`, and reports them as jobs."""
 
-from collections.abc import Callable, Iterator
+import zlib
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 
@@ -18,6 +19,7 @@ from econode.schemas.sweeps import (
     InputShown,
     InputState,
     SweepDuties,
+    SweepInput,
     SweepPart,
     SweepPlan,
     SweepShown,
@@ -74,16 +76,23 @@ class Sweeps:
         for job, number, page in await self._store.read_all("endings", dict[int, Ending]):
             self._pages.setdefault(job, {})[int(number)] = page
         if not self._store.is_unreadable:
-            self._cancel_lost()
+            self._restore_lost()
 
-    def _cancel_lost(self) -> None:
-        """A backup holds a detached sweep's job, but not its record. Without that, nothing of it
-        can be fetched, so it must neither cost nor count as unfetched."""
+    def _restore_lost(self) -> None:
+        """Take up the detached sweeps of a backup, whose jobs hold a copy of their records.
+
+        Backups of release 0.6.0 lack the copy. Nothing of such a sweep can be fetched, so it must
+        neither cost nor count as unfetched.
+        """
         for job in list(self._jobs.list_newest()):
             record = job.record
             is_sweep = record.is_detached and record.command is None
-            is_settled = record.is_fetched or record.is_cancelled
-            if is_sweep and not is_settled and record.id not in self._shepherds:
+            if not is_sweep or record.is_fetched or record.id in self._shepherds:
+                continue
+            if record.sweep:
+                sweep = msgspec.msgpack.decode(record.sweep, type=SweepRecord)
+                self._store.put(make_key(self._register(sweep).sweep), sweep)
+            elif not record.is_cancelled:
                 record.is_cancelled = True
                 record.report = replace(record.report, reason=_RECORD_LOST)
                 self._jobs.save(job)
@@ -199,8 +208,12 @@ class Sweeps:
 
     def _report(self, sweep: SweepRecord, job: Job) -> None:
         record = job.record
+        copy = b"" if record.is_fetched else msgspec.msgpack.encode(sweep.freeze())
+        if copy != record.sweep:
+            record.sweep = copy
+            self._jobs.save(job)
         done, failed = sweep.count_results()
-        skipped = max(0, (record.order.total or 0) - sweep.count)
+        skipped = max(0, (record.total or 0) - sweep.count)
         if record.is_cancelled:  # cancelled inputs do not count as failed
             failed = record.report.failed or 0
         report = replace(
@@ -240,10 +253,48 @@ class Sweeps:
             job.record.is_detached = True
             job.run_state = RunState.QUEUED
             self._jobs.save(job)
+            self._update_job(shepherd)
             self._begin_tending(shepherd, shepherd.sweep.arrays)
         await self._save(self._shepherds[id_])
         await self._jobs.flush()
         return self.show(prefix)
+
+    async def take_inputs(self, job: Job, commands: Sequence[SweepInput]) -> bool:
+        """Let a waiting sweep run these inputs. False if it must be asked again. Raises Problem.
+
+        An input that it had before keeps its files, and the others get none of their own.
+        """
+        shepherd = self._shepherds[job.record.id]
+        sweep = shepherd.sweep
+        await self._save(shepherd)
+        stored = await self._store.read(("inputs", b"", sweep.job))
+        former = msgspec.msgpack.decode(stored, type=list[SweepInput])
+        if not all(array.is_settled for array in sweep.arrays):
+            return False
+        by_text = {each.text: each for each in former}
+        inputs = [
+            replace(by_text[x.text], argv=x.argv, variables=x.variables) if x.text in by_text else x
+            for x in commands
+        ]
+        if inputs != former:
+            arrays = {compute_peer_id(array.seller): array for array in sweep.arrays}
+            pinned = {index: arrays[x.seller] for index, x in enumerate(inputs) if not x.may_move}
+            sweep.batch_size = _choose_batch_size(inputs)
+            sweep.replace_inputs(len(inputs), pinned)
+            encoded = msgspec.msgpack.encode(inputs)
+            self._store.put(("inputs", b"", sweep.job), encoded)
+            job.record.inherited_inputs = zlib.compress(encoded)
+        sweep.awaits_inputs = False
+        job.record.report = replace(job.record.report, total=len(inputs))
+        self._jobs.save(job)
+        await self._jobs.flush()
+        await self._save(shepherd)
+        return True
+
+    def is_replacing_inputs(self, job: bytes, sale: bytes) -> bool:
+        """Whether a sale has yet to get its new inputs, or to give up its former ones."""
+        arrays = sweep.arrays if (sweep := self.find(job)) else []
+        return any(x.sale == sale and (x.unsent or x.disowned) for x in arrays)
 
     async def take_turn(self, prefix: str, turn: SweepTurn) -> SweepDuties:
         """Take an attending command's news, and say what it must do next."""
@@ -298,9 +349,7 @@ class Sweeps:
             return shepherd
         detail = f"this node has no record of an --each for job {prefix[:12]}"
         is_lost = record.is_detached and record.command is None and not record.is_fetched
-        remedy = (
-            "run it again; no backup holds that record" if is_lost else "see `econode job list`"
-        )
+        remedy = "run it again" if is_lost else "see `econode job list`"
         raise Problem("not-found", detail, remedy=remedy, status=404)
 
     def show(self, prefix: str, first: int | None = None) -> SweepShown:
@@ -316,9 +365,11 @@ class Sweeps:
             parts.append(SweepPart(compute_peer_id(array.seller), inputs, runs))
         reason = replace_unprintable(sweep.reason)
         listed = () if first is None else tuple(self._list_inputs(sweep, first))
-        return SweepShown(
-            sweep.folder, tuple(parts), tuple(sorted(moving)), reason, sweep.count, listed
-        )
+        inherited: tuple[SweepInput, ...] = ()
+        if first is not None and (stored := self._jobs.get_own(prefix).record.inherited_inputs):
+            inherited = msgspec.msgpack.decode(zlib.decompress(stored), type=tuple[SweepInput, ...])
+        moved = tuple(sorted(moving))
+        return SweepShown(sweep.folder, tuple(parts), moved, reason, sweep.count, listed, inherited)
 
     def _list_inputs(self, sweep: SweepRecord, first: int) -> Iterator[InputShown]:
         job = self._jobs.find(sweep.job)
@@ -384,19 +435,16 @@ def _make_record(job: bytes, plan: SweepPlan, read_trust: Callable[[bytes], int]
             detail = f"expected the seller of an array, got {given.seller[:64]!r}"
             raise Problem("invalid-request", detail, where="inputs")
         shares[given.seller].append(index)
-    size = max(len(msgspec.msgpack.encode(given)) for given in plan.inputs)
-    if size > _BATCH_BYTES:
-        detail = f"expected a command of at most {_BATCH_BYTES:,} bytes, got {size:,}"
-        raise Problem("invalid-request", detail, where="inputs")
     sweep = SweepRecord(
         job,
         plan.folder,
         count=len(plan.inputs),
         cores=plan.cores,
-        batch_size=min(MEMBERS_AT_ONCE, _BATCH_BYTES // size),
+        batch_size=_choose_batch_size(plan.inputs),
         arrays=list(arrays.values()),
         pinned={index for index, given in enumerate(plan.inputs) if not given.may_move},
         may_repeat=plan.may_retry,
+        awaits_inputs=plan.awaits_inputs,
     )
     planned = list(shares.values())
     trusts = [read_trust(array.seller) for array in sweep.arrays]
@@ -405,6 +453,14 @@ def _make_record(job: bytes, plan: SweepPlan, read_trust: Callable[[bytes], int]
     for array, inputs in zip(sweep.arrays, planned, strict=True):
         sweep.assign(array, inputs)
     return sweep
+
+
+def _choose_batch_size(inputs: Sequence[SweepInput]) -> int:
+    size = max((len(msgspec.msgpack.encode(given)) for given in inputs), default=1)
+    if size > _BATCH_BYTES:
+        detail = f"expected a command of at most {_BATCH_BYTES:,} bytes, got {size:,}"
+        raise Problem("invalid-request", detail, where="inputs")
+    return min(MEMBERS_AT_ONCE, _BATCH_BYTES // size)
 
 
 def _deal_again(planned: list[list[int]], trusts: list[int], pinned: set[int]) -> list[list[int]]:

@@ -165,7 +165,7 @@ class LocalRuns(HomePlace):
         with self._attendance.stop_if_undelivered(item):
             delivery.deliver(changes, copy.download)
             delivery.close()
-        return self._attendance.conclude(delivery.report, outcome)
+        return self._attendance.conclude(item, delivery.report, outcome)
 
     def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
         argv, variables = self._packed.sweep.fill_command(item)

@@ -28,7 +28,7 @@ def _annotate(field: str) -> Any:
         metavar=option.metavar,
         min=form.bounds.get("ge"),
         max=form.bounds.get("le"),
-        parser=read_id if form is forms.JOB else None,
+        parser=read_id if form is forms.TYPED_JOBS else None,
         show_default=False,
     )
     type_ = list[str] if form.type == Sequence[str] else form.type

@@ -21,7 +21,7 @@ from econode.exec.describe.options import Options
 from econode.exec.describe.packages import solve_tools
 from econode.exec.link import SellerFailed
 from econode.exec.pack.environment import Environment
-from econode.exec.pack.includes import read_time_zone
+from econode.exec.pack.includes import read_time_zone, read_zone_rule
 from econode.exec.place.auction import Ranking, Ties
 from econode.exec.place.refusals import explain_no_seller
 from econode.exec.place.vetting import Need, read_target, vet_seller
@@ -93,7 +93,8 @@ class CommandOrders:
                         self._note_failure(job, error)
                     raise
         if options.after and not job.record.after:
-            await self._links.link(job, options.after)
+            with trio.CancelScope(shield=True):  # else the bought follower would wait for ever
+                await self._links.link(job, options.after[0])
         await self._jobs.flush()
         return await self._jobs.show(job.record.id.hex())
 
@@ -122,7 +123,9 @@ class CommandOrders:
     async def _open_job(self, order: UploadedCommand, options: Options) -> Job:
         """A request that is repeated under its idempotency key gets its first job."""
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
-        attempt = hashlib.sha256(ascii((_locate(order), key, order)).encode()).hexdigest()[:32]
+        # Omitted options do not count, so that a new one leaves the digests of old requests alone.
+        given = sorted((name, x) for name, x in asdict(order).items() if x is not None)
+        attempt = hashlib.sha256(ascii((_locate(order), key, given)).encode()).hexdigest()[:32]
         name = make_printable(shlex.join(order.argv or WORKSPACE_ARGV)[:NAME_CHARS_MAX])
         await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=options.budget))
         return self._jobs.get_run(attempt)
@@ -137,7 +140,7 @@ class CommandOrders:
             transfer.upload, seller, folder.entries, lambda _: folder, None, limiter=self._threads
         )
         site = Site(path, Environment(tools=tools), _choose_zone(options.variables))
-        fields = {"manifests": (recipe,), "follows": options.after is not None}
+        fields = {"manifests": (recipe,), "follows": bool(options.after)}
         order = make_order(options, job.record.id, bid, terms, site, options.argv, {}, **fields)
         cores = count_cores_to_buy(options, bid, terms)
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
@@ -156,7 +159,7 @@ class CommandOrders:
             bids.collect_named(options.on, wish) if options.on else bids.collect(None, wish)
         )
         only_seller = (
-            await self._links.find_seller(options.after, job, path) if options.after else ""
+            await self._links.find_seller(options.after[0], job, path) if options.after else ""
         )
         problems: list[Problem] = []
         for bid in Ranking(options, found, Ties()).bids:
@@ -228,10 +231,9 @@ def _describe(order: UploadedCommand) -> Options:
 
 def _choose_zone(variables: Mapping[str, str]) -> Zone:
     """The caller's zone, or else this node's. A caller's path is never looked up."""
-    given = variables.get("TZ")
-    if given is not None and not _ZONE_NAME.fullmatch(given):
-        return Zone(given, "")
-    return Zone(*read_time_zone(os.environ.get("TZ") if given is None else given))
+    if (given := variables.get("TZ")) is None:
+        return Zone(*read_time_zone(os.environ.get("TZ")))
+    return Zone(given, read_zone_rule(given) if _ZONE_NAME.fullmatch(given) else "")
 
 
 def _locate(order: UploadedCommand) -> bytes:

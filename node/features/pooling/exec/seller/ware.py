@@ -157,7 +157,9 @@ class CommandSales(StoredWare):
                 manifest.check_size(member.manifest)
             encoded = {id_: messages.encode(member) for id_, member in members.items()}
             await self._make_room(buyer, space, len(members), sum(map(len, encoded.values())))
-            if not (sale.record.is_array and sale.record.is_open):
+            # A follower's buyer may replace its inputs for as long as it waits.
+            is_open = sale.record.is_open or sale.record.wait is not None
+            if not (sale.record.is_array and is_open):
                 if members:
                     raise OSError(0, "it takes no further commands for this job")
                 return

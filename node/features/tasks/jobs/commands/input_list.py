@@ -36,6 +36,8 @@ def list_inputs(client: NodeClient, job: str) -> list[dict[str, Any]]:
             raise
         return []
     noted, failures = _read_history(os.fsdecode(shown.folder), job)
+    if shown.inherited:
+        noted = [NotedInput(n, x.text, b"", b"", []) for n, x in enumerate(shown.inherited, 1)]
     for index, each in enumerate(inputs):
         if each.state == "done" and failures.get(index):  # its files could not be delivered
             inputs[index] = replace(each, state="failed", failure=failures[index])
