@@ -199,9 +199,11 @@ class Delivery:
         if former := self._placer.read_former(path):
             return former.written == self._tree.read_fingerprint(path)
         start = self._baseline.overlay.get(path)
-        if self._run.part:  # another part may have rewritten it with the same content
+        local = self._tree.read_fingerprint(path)
+        # Another part, or the job before this one, may have delivered it since.
+        if self._run.part or local == self._history.get("delivered", path):
             start = self._baseline.get_start(path)
-        return start is not None and fingerprint(start) == self._tree.read_fingerprint(path)
+        return start is not None and fingerprint(start) == local
 
     def _list_local_chunks(self, files: list[Entry], known: set[bytes]) -> LocalChunks:
         versions = []
@@ -246,6 +248,7 @@ class Delivery:
             if change.hold or self._differs(change) or self._is_right_guess(change, judge):
                 incoming[path] = change
             elif path in staged and not self._run.is_unconfirmed:
+                self.report.rewritten.append(entry)
                 self._copy_time(change, judge)
         at_paths = (held for path in changes for held in self._results.list_at(path))
         older = list(filter(self._results.is_own, at_paths))

@@ -43,6 +43,8 @@ class Report:
     applied: list[Entry] = field(default_factory=list)
     replaced: set[bytes] = field(default_factory=set)
     """The applied paths at which the user's own version was replaced."""
+    rewritten: list[Entry] = field(default_factory=list)
+    """The files that the run has written with the content which they have here."""
     held: list[Held] = field(default_factory=list)
     refused: dict[bytes, str] = field(default_factory=dict)
     """Why a change was neither applied nor newly held."""
@@ -55,6 +57,7 @@ class Report:
     def add(self, other: "Report") -> None:
         self.applied += other.applied
         self.replaced |= other.replaced
+        self.rewritten += other.rewritten
         self.held += other.held
         self.refused |= other.refused
         self.remarks |= other.remarks

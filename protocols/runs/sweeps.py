@@ -190,7 +190,12 @@ class SweepRecord(msgspec.Struct, eq=False):
             self.assign(array, [index for index in sorted(pinned) if pinned[index] is array])
 
     def freeze(self) -> "SweepRecord":
-        """A copy that moves and sends nothing. It may be stale when a backup brings it back."""
+        """A copy that moves and sends nothing. It may be stale when a backup brings it back.
+
+        It lacks the endings until all sales have ended, so that it seldom changes.
+        """
+        if self.has_ended and not any(array.unsent for array in self.arrays):
+            return self
         arrays = [
             Array(x.seller, x.sale, (), list(x.inputs), has_refused=True) for x in self.arrays
         ]

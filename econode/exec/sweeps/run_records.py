@@ -168,7 +168,7 @@ def make_record(
     job: str, plan: RunPlan, report: Report, root: bytes, has_succeeded: bool
 ) -> RunRecord:
     """The record of a run whose delivery has this `report`."""
-    entries = (*report.applied, *(held.entry for held in report.held))
+    entries = (*report.applied, *report.rewritten, *(held.entry for held in report.held))
     results = [entry for entry in entries if entry.kind is not Kind.FOLDER]
     written = {os.path.join(root, entry.path) for entry in results}
     stamps = {
@@ -212,6 +212,8 @@ class Audit:
         for path in self.changed:
             for name in (path, *list_parents(path)):
                 self._changed_below[name].add(path)
+        named = self.list_changed_in(name for record in records for name in record.plan.names)
+        self._of_any_run = self.changed.intersection(start.written) - named
 
     def list_changed_in(self, names: Iterable[bytes]) -> set[bytes]:
         return set[bytes]().union(*(self._changed_below.get(name, ()) for name in names))
@@ -220,16 +222,17 @@ class Audit:
         """The named files and the results of a run that are no longer as it found or left them."""
         causes = self.list_changed_in([*record.plan.names, *self._start.data])
         causes |= {path for path, value in record.plan.stamps.items() if stamp(path) != value}
-        return causes | {entry.path for entry in record.results if not self._is_kept(entry)}
+        causes |= set() if record.results else self._of_any_run
+        return causes | {x.path for x in record.results if not self._is_kept(x, record.plan)}
 
-    def _is_kept(self, result: Entry) -> bool:
+    def _is_kept(self, result: Entry, plan: RunPlan) -> bool:
         present, path = self._present, result.path
         version = present.read_version(path)
         if version == _shorten(result) or present.is_held(path, _shorten(result)):
             return True
         if path in self._logs:
             return version not in (b"", self._start.listing.get(path))
-        return present.extends(result)
+        return path not in plan.names and present.extends(result)  # it may have become a log
 
 
 class Present:

@@ -252,7 +252,7 @@ def _show_restored(
         hint(
             "unfinished graphs are not resumed: they may have been paid for since the backup", json
         )
-        hint("unfetched sweeps, and jobs begun since the backup, must be run again", json)
+        hint("jobs begun since the backup, or that still followed another, must be run again", json)
         hint("repeat any block, pause or `share off` that came after the backup", json)
     if document["unconfirmed"]:
         from node.features.pooling.sharing.unconfirmed import NOTICE

@@ -26,6 +26,13 @@ def test_a_later_job_replaces_a_file_but_two_runs_of_one_job_conflict():
     assert merge([[one, two]], {}).conflicts == [b"a"]
 
 
+def test_jobs_that_have_not_seen_each_other_conflict_only_if_their_versions_differ():
+    one, two = make_file(b"a", b"1"), make_file(b"a", b"2")
+    assert merge([[one], [two]], {}, {(0, 1)}).conflicts == [b"a"]
+    assert merge([[one], [one]], {}, {(0, 1)}).conflicts == []
+    assert merge([[one], [], [two]], {}, {(0, 1), (1, 2)}).conflicts == []
+
+
 def test_an_edit_at_home_conflicts_unless_a_predecessor_has_delivered_it():
     one, two, edit = (make_file(b"a", text) for text in (b"1", b"2", b"mine"))
     assert merge([[one], [two]], {b"a": describe_version(one)}).conflicts == []

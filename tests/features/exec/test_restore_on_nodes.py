@@ -23,7 +23,7 @@ def detach(pair, *words):
     return pair.run("bob", "exec", "-y", "--detach", *words).split()[0]
 
 
-def test_a_command_that_ended_after_the_backup_is_done_and_a_sweep_is_cancelled(pair):
+def test_a_command_that_ended_after_the_backup_and_a_sweep_can_be_fetched(pair):
     gates = Gates(pair.folder)
     sweep = detach(pair, "--each", "*.txt", "--", "cp", "{}", "{}.csv")
     pair.wait_done("bob", sweep)
@@ -42,11 +42,9 @@ def test_a_command_that_ended_after_the_backup_is_done_and_a_sweep_is_cancelled(
     pair.restart_as_new("bob")
 
     pair.wait_done("bob", single)
-    shown = pair.get("bob", f"jobs/{sweep}")
-    assert (shown["state"], shown["unfetched"]) == ("cancelled", False)
-    assert "restore" in shown["reason"]
-    assert "run it again" in pair.run("bob", "job", "fetch", sweep, code=1)
+    pair.wait_done("bob", sweep)
     pair.run("bob", "job", "fetch", "--all")
     assert pair.read("bob", "single.txt") == "ok\n"
+    assert pair.read("bob", "a.txt.csv") == pair.read("bob", "a.txt")
     assert later in pair.run("bob", "exec", "-y", "true")
     assert "lacks" not in pair.run("bob", "exec", "-y", "true")

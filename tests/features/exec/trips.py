@@ -121,7 +121,7 @@ class Trip:
         self.project.history.token = self.token
         return self.project
 
-    def send(self, seller="bob", within="", **options):
+    def send(self, seller="bob", within="", job="", **options):
         """Begin a job. Returns the bytes that the seller lacked."""
         typed = [(ExtraKind(kind), path) for kind, path in options.items()]
         consent = Consent(bytes(self.home / within), typed)
@@ -149,7 +149,8 @@ class Trip:
         keys = list(compress(keys, self.store.flag_lacking(keys)))
         chunks = shipment.open_chunks(shipment.entries.values()).read(keys)
         self.store.put(dict(zip(keys, chunks, strict=True)))
-        self.job = Job(f"j{next(self.numbers)}", seller, shipment, self.check_out(shipment))
+        job = job or f"j{next(self.numbers)}"
+        self.job = Job(job, seller, shipment, self.check_out(shipment))
         shipment.baseline.save(history, self.job.id)
         return count_bytes(b"".join(keys))
 
