@@ -27,6 +27,7 @@ from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
 from econode.project.filtering import RESULTS_FOLDER, is_version_control
 from econode.project.policy import Hold, Origin
+from econode.project.saved_models import name_set
 from econode.project.writing import PARTIAL_PREFIX
 
 _RUNS_KEPT = 20
@@ -277,6 +278,7 @@ class Delivery:
         touched = {
             x for path in changes for x in (remove_journal_suffix(path), *list_parents(path))
         }
+        touched |= set(map(name_set, (b"", *touched)))
         roots = self._baseline.held_sets
         paths = unchanged.intersection(path for root in touched for path in roots.get(root, ()))
         return {held.entry.path: held for held in filter(None, map(self._find_started_from, paths))}

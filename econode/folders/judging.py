@@ -30,6 +30,7 @@ from econode.project.build_state import list_bound_state
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import FileSets, Store, remove_journal_suffix
 from econode.project.policy import Approval, Change, Hold, Origin, Rights, judge
+from econode.project.saved_models import ModelFinder, name_set
 
 
 class EmptyFate(Enum):
@@ -151,6 +152,7 @@ class Judge:
         self._hold_bound_state(incoming)
         self._hold_twins(incoming)
         self._check_stores_and_open_files(incoming)
+        self._hold_whole_models(incoming)
         _hold_whole_sets(incoming)
 
     # --- one change -------------------------------------------------------------------------------
@@ -331,6 +333,30 @@ class Judge:
             if clashes and self._tree.ignores_case:
                 change.hold = Hold.CHANGED
             first_kinds.setdefault(folded, change.entry.kind)
+
+    def _hold_whole_models(self, incoming: dict[bytes, Incoming]) -> None:
+        """Make a set of each model that has a held file in it, or beside its weights."""
+        overlay = self._baseline.overlay
+        # The overlay and a workspace's earlier steps may have left files waiting.
+        final = {**overlay, **self._changes}
+        files = [path for path, entry in final.items() if entry.kind is not Kind.FOLDER]
+
+        def is_held(path: bytes) -> bool:
+            if path in incoming:
+                return bool(incoming[path].hold) and not incoming[path].is_bound
+            return self._tree.read_fingerprint(path) != fingerprint(final[path])
+
+        for model in ModelFinder(self._exists_anywhere, self._terms.working_folder).find(files):
+            changes = (incoming[path] for path in model.members & incoming.keys())
+            members = [change for change in changes if not (change.set_root or change.is_bound)]
+            if not members or (model.members == model.weights and all(x.hold for x in members)):
+                continue  # such checkpoints can be accepted one by one
+            neighbours = model.neighbours & incoming.keys()
+            own = (path for path in neighbours if final[path] != overlay.get(path))
+            if any(map(is_held, (*model.members, *own))):
+                for change in members:
+                    change.set_root = name_set(model.folder)
+                    change.hold = change.hold or Hold.SET
 
     def _check_stores_and_open_files(self, incoming: dict[bytes, Incoming]) -> None:
         by_store = defaultdict[Store, list[Incoming]](list)

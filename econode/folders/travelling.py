@@ -2,7 +2,8 @@
 
 Only those may that would arrive in the project unasked. The node reads no project, so the command
 records the facts for that decision when the follower is sent. Where `judging` would need more, such
-as the content of a replaced file, the change does not travel.
+as the content of a replaced file, the change does not travel. If one change does not, none of
+the job's does, so no set of files and no model travels in part.
 """
 
 import os

@@ -31,6 +31,7 @@ from econode.formats.commands.manifest import Entry, Kind, encode_manifest
 from econode.problem import Problem
 from econode.project.filtering import Omission
 from econode.project.policy import Hold
+from econode.project.saved_models import name_set
 
 _KEY = b"workspace"
 _GIT_STATE = (b"HEAD", b"index", b"logs/HEAD", b"packed-refs", b"refs/tags")
@@ -221,7 +222,7 @@ class WorkspaceFiles:
         held = [x for x in HeldResults(self.project).list_all() if x.run == self._job]
         # A set is judged as a whole, and a file that was open here may arrive now.
         roots = {x.set_root for x in held if x.set_root}
-        roots = {root for root in roots if any(path.startswith(root) for path in news)}
+        roots = {root for root in roots if any(_may_join(path, root) for path in news)}
         settled -= {x.entry.path for x in held if x.set_root in roots or x.reason is Hold.OPEN}
         delivery = Delivery(self.project, Run(self._job, seller, is_trusted, baseline))
         delivery.deliver(changes, get, settled)
@@ -233,6 +234,10 @@ class WorkspaceFiles:
     def find_working_folder(self) -> bytes:
         relative = load_terms(self._history, self._job).working_folder
         return (self.project.prefix + relative).rstrip(b"/")
+
+
+def _may_join(path: bytes, set_root: bytes) -> bool:
+    return path.startswith(set_root) or set_root == name_set(os.path.dirname(path))
 
 
 def _is_edit(entry: Entry, sent: Entry | None, delivered: bytes | None) -> bool:

@@ -146,9 +146,7 @@ class Classifier:
         working_folder: str = "",
         has_users_settings: Callable[[str], bool] = lambda _: True,
     ) -> None:
-        self._result_folders = {
-            os.path.join(top, name) for top in ("", working_folder) for name in _RESULT_FOLDERS
-        }
+        self._result_folders = list_result_folders(working_folder)
         self._has_users_settings = cache(has_users_settings)
         self._folder = Path(os.path.realpath(folder))
         self._tops = self._folder, self._folder / working_folder
@@ -250,6 +248,11 @@ def compile_patterns() -> None:
     _classify_name("")
     _DATA_SUFFIX.search("")
     _RESULT_NAME.search("")
+
+
+def list_result_folders(working_folder: str) -> set[str]:
+    """The paths of the folders for results, at the project's top and in the `working_folder`."""
+    return {os.path.join(top, name) for top in ("", working_folder) for name in _RESULT_FOLDERS}
 
 
 def has_source_suffix(name: str) -> bool:

@@ -2,7 +2,8 @@
 
 A store is one value in several files, such as a database with its journal or a zarr array. Mixing
 two versions of a store corrupts it. A set is a store, a saved model or a tool's hidden folder.
-Paths are relative to the project.
+`saved_models` finds the models that have no folder of their own, or no mark listed here. Paths are
+relative to the project.
 """
 
 from collections.abc import Callable

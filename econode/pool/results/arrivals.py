@@ -28,6 +28,7 @@ from econode.project.file_sets import FileSets, remove_journal_suffix
 from econode.project.filtering import is_version_control, judge_name
 from econode.project.open_files import find_open_for_writing
 from econode.project.policy import Change, Hold, Origin, Rights, judge
+from econode.project.saved_models import ModelFinder
 from econode.project.writing import ReplacedFiles, make_partial_path, move_file
 from econode.runtime import failures
 from econode.runtime.surroundings import READ
@@ -337,6 +338,11 @@ def _refuse_open_and_broken_sets(call: Call, names: set[str], refusals: dict[str
     for name, root in roots.items():
         if root in broken:
             refusals.setdefault(name, _BROKEN_SET_REASON)
+    files = [os.fsencode(name) for name in names if not name.endswith("/")]
+    for model in ModelFinder(exists).find(files):
+        if any(os.fsdecode(path) in refusals for path in model.members | model.neighbours):
+            for path in sorted(model.members):
+                refusals.setdefault(os.fsdecode(path), _BROKEN_SET_REASON)
 
 
 def _is_unseen(call: Call, name: str) -> bool:

@@ -67,6 +67,8 @@ def test_any_changes_leave_a_valid_tree(seed):
         ("echo 'a: 2' >conf/b.yaml", False),
         ("echo 2 >.env", False),
         ("echo 2 >old.pt", False),
+        ("mkdir m; echo 1 >m/model.safetensors", True),
+        ("mkdir m; echo 1 | tee m/model.safetensors m/config.json", False),
         ("rm data.csv", False),
         ("ln -s data.csv link.csv", False),
     ],

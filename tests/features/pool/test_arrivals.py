@@ -183,6 +183,7 @@ def test_a_file_system_without_links_takes_files(folder, monkeypatch):
 def test_neither_an_open_file_nor_half_of_a_model_is_delivered(folder):
     before = list_files(Path())
     files = dict.fromkeys(("old.txt", "m/MLmodel", "m/a.csv", "m/model.pkl"), b"new")
+    files |= dict.fromkeys(("n/model.onnx", "n/scaler.pkl"), b"new")
     with open("old.txt", "a"):
         end(folder, files, rules=make_offer_rules(".", "."))
     assert {k: v for k, v in list_files(Path()).items() if "econode-results" not in k} == before
