@@ -139,19 +139,32 @@ def explain(
         peer = resolve_peer(client, agent)
         explanation = client.explain(peer, snapshots)
         standings = fetch_standings(client, peer) if committee == MAIN else ()
-    direct = [line for standing in standings for line in (*render_opinions(standing), "", "tasks:")]
+        direct = client.reputation(peer).direct if standings else ()
     document = msgspec.to_builtins(explanation)
     if standings:
-        document["standing"] = msgspec.to_builtins(standings[0])
-    show(document, json, lambda: [*direct, *_render(explanation)])
+        document |= msgspec.to_builtins({"standing": standings[0], "direct": direct})
+    show(document, json, lambda: _render_both(explanation, standings, direct))
     if not explanation.whole:
         hint("older receipts are included in the starting weights: see --snapshots", json)
+
+
+def _render_both(
+    explanation: Explanation, standings: Sequence["Standing"], direct: Sequence[Score]
+) -> list[str]:
+    """The scores for direct work and for tasks. Without tasks, there is no second one to derive."""
+    if not standings:
+        return _render(explanation)
+    lines = [*render_opinions(standings[0], next(iter(direct), None)), ""]
+    has_weights = any(x.receipts or x.before.good or x.before.bad for x in explanation.periods)
+    if has_weights or explanation.banned:
+        return [*lines, "tasks:", *_render(explanation)]
+    return [*lines, "tasks: none has been rated"]
 
 
 def _render(explanation: Explanation) -> list[str]:
     pairs = [
         ("agent", explanation.peer_id),
-        ("score ppm", explanation.score_ppm),
+        ("score for tasks, ppm", explanation.score_ppm),
         ("weight of bids, ppm", explanation.weight_ppm),
         ("banned", "yes" if explanation.banned else "no"),
         ("after position", explanation.position),

@@ -9,6 +9,7 @@ from node.problem import Problem
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.pooling.partners.schemas import Standing
+    from node.schemas.views import Score
 
 _PPM = 1_000_000
 
@@ -34,20 +35,22 @@ def render_standings(title: str, standings: Sequence["Standing"]) -> list[str]:
     return render_table((title, "reputation", "bond", "record"), rows)
 
 
-def render_opinions(standing: "Standing") -> list[str]:
-    """The sum behind the score for commands, functions and models."""
+def render_opinions(standing: "Standing", score: "Score | None") -> list[str]:
+    """The sum behind the `score` for commands, functions and models; None if nothing weighs."""
     title = "commands, functions and models"
     if standing.score_ppm is None:
         return [f"{title}: no buyer has rated it"]
-    head = ("buyer", "delivered", "failed", "wrong", "counts as good", "counts as bad")
-    rows = [
-        (x.peer_id, x.delivered, x.failed, x.wrong, f"{x.good / _PPM:.2f}", f"{x.bad / _PPM:.2f}")
-        for x in standing.opinions
-    ]
+    good, bad, score_ppm = (score.good, score.bad, score.score_ppm) if score else (0, 0, 0)
+    head = ("buyer", "delivered", "failed", "wrong", "good ppm", "bad ppm")
+    rows = [(x.peer_id, x.delivered, x.failed, x.wrong, x.good, x.bad) for x in standing.opinions]
     lines = render_table(head, rows)
     if omitted := standing.buyers - len(rows):
         lines.append(f"and {omitted} more, with less weight")
-    lines.append(f"score = good / (good + bad + 1) = {_format_score(standing.score_ppm)}")
+    result = f"{score_ppm} ppm, or {_format_score(score_ppm)}"
+    lines += [
+        f"in all, good = {good} and bad = {bad}",
+        f"score = 10^6*good // (good + bad + 10^6) = {result}",
+    ]
     return [f"{title}: {standing.record}", *(f"  {line}" for line in lines)]
 
 

@@ -8,12 +8,14 @@ from crdt.facts import TaskTerms
 from crdt.facts.resources import AVOIDED_MAX
 from crdt.reputation import FOUNDER_GOOD, Masses
 from econode.schemas.commands import CommandBid, CommandBids
+from node.commands.peers.standings import render_opinions
 from node.features.pooling.partners import score_history
 from node.features.pooling.partners.award_reasons import explain_call, explain_command
 from node.features.pooling.partners.schemas import Opinion
 from node.features.pooling.partners.score_history import POINTS_MAX, ScoreHistory, add_point
 from node.features.pooling.partners.standings import describe_record, list_task_scores
 from node.problem import Problem
+from node.schemas.views import Score
 from node.services.avoided import exclude_avoided
 from node.services.direct_scores import DirectScores
 from protocols.calls.routing import SellerRecord
@@ -94,3 +96,14 @@ def test_a_task_names_the_avoided_sellers_that_offer_its_work_first():
     assert (len(avoid), avoid[-3:]) == (AVOIDED_MAX, (*KEYS[-2:], b"z" * 32))
     with pytest.raises(Problem, match="at most 16 sellers, and this one must avoid 17"):
         exclude_avoided(make_place(KEYS[:AVOIDED_MAX], []), WORK, terms)
+
+
+def test_the_score_for_commands_is_derived_in_the_figures_that_are_shown():
+    masses = Masses(300_000, 1_000_000)
+    score = Score("bob", masses.good, masses.bad, masses.score_ppm(), False)
+    opinions = (Opinion("me", 1, 1, 0, 200_000, 1_000_000),)
+    fields = {"score_ppm": score.score_ppm, "record": "", "buyers": 2, "opinions": opinions}
+    assert render_opinions(SimpleNamespace(**fields), score)[-2:] == [
+        "  in all, good = 300000 and bad = 1000000",
+        "  score = 10^6*good // (good + bad + 10^6) = 130434 ppm, or 13 %",
+    ]
