@@ -26,7 +26,7 @@ class Summary:
             are any, `exit_code` is 1 at the end.
         check: With `--check`, its outcome; else None. Its `verdict` is `"agree"`,
             `"agree-in-part"`, `"outvoted"`, `"differ"` or `"unchecked"`. The other keys are
-            `detail`, `varying`, `outvoted`, `blamed`, `versions` and `checks`.
+            `detail`, `varying`, `excused`, `outvoted`, `blamed`, `versions` and `checks`.
         notes: The lines that `econode exec` would print beside the command's output.
         error: Why Econode has failed or has stopped the command, with the keys `type`, `detail`,
             `where` and `remedy`; else None.

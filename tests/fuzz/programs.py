@@ -107,6 +107,6 @@ def compare_result(data):
         first.write_bytes(data)
         for position in {len(data) // 2, len(data) - 3} & set(range(len(data))):
             second.write_bytes(data[:position] + bytes([data[position] ^ 1]) + data[position + 1 :])
-            parts = FileDiffer("file").compare(("file",), first, second)
+            parts = FileDiffer("file").compare(first, second).parts
             names |= {part.name.split()[0] for part in parts.values()}
     return " ".join(sorted(names))

@@ -2,6 +2,6 @@
 
 `checked_command` leads one command, and `sampler` a sample of a sweep. The `recruiter` finds the
 `witnesses`: the machines that run it. `comparison` compares two results, by `files`, `texts` and
-`binaries`. `vote` draws the verdict, on which `conclusion` acts.
-docs/adr/0129-checking-commands.md gives the reasons.
+`binaries`; `timings` guesses which words are times. `vote` draws the verdict, on which `conclusion`
+acts. docs/adr/0129-checking-commands.md gives the reasons.
 """

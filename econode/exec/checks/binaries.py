@@ -17,7 +17,7 @@ from typing import IO, NamedTuple
 import msgspec
 
 from econode.exec.checks.part import TOLERANCE, Comparison, Part
-from econode.exec.checks.texts import is_time_label
+from econode.exec.checks.timings import mentions_time
 from econode.pool.results.archives import Member
 from econode.pool.results.differences import ROW_ITEMS_MAX
 from econode.values.closeness import compare_numbers, compare_trees
@@ -186,8 +186,8 @@ def _compare_pickles(name: str, first: Path, second: Path) -> Comparison | None:
             return None
         label = labels[index] if isinstance(labels[index], str) else ""
         where = f"the value after {label!r:.40} in {name}" if label else name
-        is_time = are_numbers and is_time_label(str(label).encode(errors="replace"))
-        found.parts[len(ours), index] = Part(where, example, weight, is_incidental=is_time)
+        is_time = are_numbers and mentions_time(str(label).encode(errors="replace"))
+        found.parts[len(ours), index] = Part(where, example, weight, looks_like_time=is_time)
     return found
 
 

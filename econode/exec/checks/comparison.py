@@ -12,7 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from econode.exec.checks import texts
+from econode.exec.checks import texts, timings
 from econode.exec.checks.files import FileDiffer, weigh_bytes
 from econode.exec.checks.part import Comparison, Part
 from econode.folders.baseline import Baseline
@@ -79,12 +79,9 @@ class Comparer:
         if codes[0] != codes[1]:
             found.parts[EXIT_CODE] = Part("the exit code", "{} against {}".format(*codes))
         outputs = first.output[STDOUT], second.output[STDOUT]
-        output = texts.compare("standard output", *outputs)
-        if output is None:
-            self._add_files(found, _STANDARD_OUTPUT, "standard output", *outputs)
-        else:  # also if they are equal, since labels are no data
-            parts = {(*_STANDARD_OUTPUT, *x): part for x, part in output.parts.items()}
-            found.add(parts, output.equal_weight)
+        # Equal outputs are divided too, since labels are no data.
+        output = texts.compare("standard output", *outputs, is_log=True)
+        found.add(_STANDARD_OUTPUT, output or FileDiffer("standard output").compare(*outputs))
         ours, theirs = self._index(first), self._index(second)
         for address in sorted(ours.keys() | theirs.keys()):
             either = ours.get(address) or theirs[address]
@@ -93,8 +90,9 @@ class Comparer:
             name = os.fsdecode(either.path)
             if our.path != their.path:
                 example = f"{os.fsdecode(our.path)!r} against {os.fsdecode(their.path)!r}"
-                is_dated = texts.has_date(our.path) and texts.has_date(their.path)
-                part = Part(f"the name of {name}", example, weight=0, is_incidental=is_dated)
+                likeness = timings.rate_pair(our.path, their.path)
+                is_dated = likeness is timings.Likeness.CLEAR
+                part = Part(f"the name of {name}", example, 0, bool(likeness), is_dated)
                 found.parts[*address, "name"] = part
             if (our.mode ^ their.mode) & stat.S_IXUSR and our.kind is their.kind:
                 found.parts[*address, "mode"] = Part(f"the mode of {name}")
@@ -103,16 +101,10 @@ class Comparer:
                 found.count_equal(weight if our.recipe else 0)
             elif our.kind is their.kind is Kind.FILE:
                 paths = self._save(first, our), self._save(second, their)
-                self._add_files(found, (*address, "content"), name, *paths)
+                found.add((*address, "content"), FileDiffer(name).compare(*paths))
             else:
                 found.parts[address] = Part(name, _describe_kinds(our, their), weight)
         return found
-
-    def _add_files(
-        self, found: Comparison, address: Address, name: str, first: Path, second: Path
-    ) -> None:
-        differ = FileDiffer(name)
-        found.add(differ.compare(address, first, second), differ.equal_weight)
 
     def _index(self, result: Result) -> dict[tuple[bytes, int], Entry]:
         """A run's changes by address. New paths correspond in their order, whatever their numbers

@@ -92,7 +92,7 @@ class Checks:
         try:
             verdict = Vote(compare, run_more, recruit, self._variation).decide(results)
             self._recruiter.report(self._limit(_make_report(verdict)))
-            self._summarize(verdict)
+            self._summarize(task, verdict)
             yield verdict
         finally:
             for result in made:
@@ -132,8 +132,8 @@ class Checks:
         check = self._job.display.summary.check or {}
         return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))
 
-    def _summarize(self, verdict: Verdict) -> None:
-        """The job's summary has its worst verdict, and the varying parts and losers of all."""
+    def _summarize(self, task: Task, verdict: Verdict) -> None:
+        """The job's summary has its worst verdict, and the unconfirmed parts and losers of all."""
         with self._lock:
             self.counts[verdict.finding] += 1
             check = self._job.display.summary.check or make_summary(verdict.finding, "")
@@ -142,8 +142,12 @@ class Checks:
                 check["verdict"] = verdict.finding.value
                 check["detail"] = make_printable(describe(verdict))
             check["checks"] += 1
-            varying = [*check["varying"], *map(make_printable, _name_parts(verdict.varying))]
-            check["varying"] = list(dict.fromkeys(varying))[:_LISTED_PARTS_MAX]
+            if task.own is not None and verdict.excused and not check["excused"]:
+                line = f"the checks leave out {_describe_excused(verdict)}"
+                self._job.display.print_status(line)
+            for key, parts in (("varying", verdict.varying), ("excused", verdict.excused)):
+                names = [*check[key], *map(make_printable, _name_parts(parts))]
+                check[key] = list(dict.fromkeys(names))[:_LISTED_PARTS_MAX]
             if verdict.loser is not None:
                 for key in ("outvoted", "blamed")[: 1 + self.blames(verdict)]:
                     check[key] = sorted({*check[key], verdict.loser.peer})
@@ -164,7 +168,8 @@ class Checks:
 
 def make_summary(finding: Finding, detail: str) -> dict[str, Any]:
     """The field `check` of a job's summary, before its first check."""
-    lists: dict[str, Any] = {key: [] for key in ("varying", "outvoted", "blamed", "versions")}
+    keys = "varying", "excused", "outvoted", "blamed", "versions"
+    lists: dict[str, Any] = {key: [] for key in keys}
     return {"verdict": finding.value, "detail": detail, **lists, "checks": 0}
 
 
@@ -190,10 +195,23 @@ def _name_parts(parts: Sequence[Part]) -> list[str]:
     return list(dict.fromkeys(part.name for part in parts))
 
 
-def _list_varying(verdict: Verdict) -> str:
-    names = _name_parts(verdict.varying)
+def _list_parts(parts: Sequence[Part]) -> str:
+    names = _name_parts(parts)
     more = len(names) - _NAMED_PARTS_MAX
     return ", ".join(names[:_NAMED_PARTS_MAX]) + (f" and {more:,} more" if more > 0 else "")
+
+
+def _describe_excused(verdict: Verdict) -> str:
+    times = _list_parts([part for part in verdict.excused if part.looks_like_time])
+    packaging = _list_parts([part for part in verdict.excused if not part.looks_like_time])
+    phrases = packaging, times and f"what looks like a timing or a date: {times}"
+    return ", and ".join(filter(None, phrases))
+
+
+def _describe_unconfirmed(verdict: Verdict) -> str:
+    varying = _list_parts(verdict.varying)
+    phrases = varying and f"what varies from run to run: {varying}", _describe_excused(verdict)
+    return "; and from ".join(filter(None, phrases))
 
 
 def _describe_difference(verdict: Verdict) -> str:
@@ -205,12 +223,12 @@ def _describe_difference(verdict: Verdict) -> str:
 def describe(verdict: Verdict) -> str:
     """One sentence about a verdict."""
     sides = " and ".join(witness.name for witness in verdict.sides)
-    apart = f"apart from what varies from run to run: {_list_varying(verdict)}"
+    unconfirmed = _describe_unconfirmed(verdict)
     match verdict.finding:
         case Finding.AGREE:
             return f"{sides} agree"
         case Finding.AGREE_IN_PART:
-            return f"{sides} agree, {apart}"
+            return f"{sides} agree, apart from {unconfirmed}"
         case Finding.OUTVOTED:
             assert verdict.loser is not None
             others = " and ".join(x.name for x in verdict.results if x is not verdict.loser)
@@ -219,10 +237,13 @@ def describe(verdict: Verdict) -> str:
                 f" It differs {_describe_difference(verdict)}"
             )
             line += f". Nobody is blamed, since {verdict.excuse}" if verdict.excuse else ""
-            return line + (f". The others agree {apart}" if verdict.varying else "")
+            return line + (f". The others agree apart from {unconfirmed}" if unconfirmed else "")
         case Finding.DIFFER:
-            line = f"{sides} differ, {_describe_difference(verdict)}, and nobody can tell why"
+            why = "and nobody can tell why"
+            if verdict.difference is not None and verdict.difference.looks_like_time:
+                why = "which looks like a timing or a date, but may be a result"
+            line = f"{sides} differ, {_describe_difference(verdict)}, {why}"
             return f"{line}; {verdict.obstacle}" if verdict.obstacle else line
         case Finding.UNCHECKED:
-            parts = f": {_list_varying(verdict)}" if verdict.varying else ""
+            parts = f": {_list_parts(verdict.varying)}" if verdict.varying else ""
             return f"it could not be checked, since {verdict.obstacle}{parts}"

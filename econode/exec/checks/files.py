@@ -8,7 +8,7 @@ import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
-from econode.exec.checks import binaries, texts
+from econode.exec.checks import binaries, texts, timings
 from econode.exec.checks.part import PARTS_MAX, TOLERANCE, Comparison, Part
 from econode.pool.results.archives import Blob, Member
 from econode.pool.results.differences import UNPACKED_BYTES_MAX, Address, Differ, are_equal
@@ -32,21 +32,21 @@ class FileDiffer(Differ):
         """That of the file, and of each member that is being compared within it."""
         self._parts: dict[Address, Part] = {}
         self._size = 0
-        self.equal_weight = 0
+        self._equal_weight = 0
+        self._has_equal_text = False
 
-    def compare(self, address: Address, first: Path, second: Path) -> dict[Address, Part]:
+    def compare(self, first: Path, second: Path) -> Comparison:
         self._size = first.stat().st_size
         whole = Part(self._names[0], weight=weigh_bytes(self._size))
         parts = {}
-        for found in self._compare_blobs(address, first, second, is_data=True):
+        for found in self._compare_blobs((), first, second, is_data=True):
             default = whole
-            if found[-1] == "packaging":
+            if found[-1:] == ("packaging",):
                 default = Part(f"the packaging of {self._names[-1]}", weight=0, is_incidental=True)
             parts[found] = self._parts.pop(found, default)
             if len(parts) > PARTS_MAX:
-                self.equal_weight = 0
-                return {address: whole._replace(example=next(iter(parts.values())).example)}
-        return parts
+                return Comparison({(): whole._replace(example=next(iter(parts.values())).example)})
+        return Comparison(parts, self._equal_weight, self._has_equal_text)
 
     def _compare_blobs(
         self, address: Address, first: Blob, second: Blob, is_data: bool
@@ -55,9 +55,10 @@ class FileDiffer(Differ):
         assert isinstance(second, Path)
         name = self._names[-1]
         if are_equal(first, second):
-            self.equal_weight += weigh_bytes(first.stat().st_size)
+            self._equal_weight += weigh_bytes(first.stat().st_size)
             return
-        divided = texts.compare(name, first, second) or binaries.compare(name, first, second)
+        text = texts.compare(name, first, second, timings.is_log(self._names[0]))
+        divided = text or binaries.compare(name, first, second)
         if divided is not None:
             yield from self._take(address, divided)
             return
@@ -68,9 +69,10 @@ class FileDiffer(Differ):
             yield from self._compare_archives(address, first, second)
 
     def _take(self, address: Address, divided: Comparison) -> Iterator[Address]:
-        self.equal_weight += divided.equal_weight
+        self._equal_weight += divided.equal_weight
+        self._has_equal_text |= divided.has_equal_text
         for inner, part in divided.parts.items():
-            self._parts[*address, *inner] = part
+            self._parts[*address, *inner] = part.move_into(address)
             yield (*address, *inner)
 
     def _compare_members(

@@ -1,62 +1,173 @@
-"""Compares two texts line by line and word by word, with a tolerance for fractions."""
+"""Compares two texts line by line and word by word, with a tolerance for fractions.
+
+Texts of one length correspond line by line. Otherwise lines correspond by their *shape*, which is
+their text without its numbers. So a log's varying length excuses only the lines that come and go.
+"""
 
 import codecs
 import re
+from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence
 from functools import partial
-from itertools import zip_longest
 from pathlib import Path
 
-from econode.exec.checks.part import PARTS_MAX, TOLERANCE, Comparison, Part
+from econode.exec.checks import timings
+from econode.exec.checks.part import LENGTH, PARTS_MAX, TOLERANCE, Comparison, Part
+from econode.exec.checks.timings import WORD_BYTES_MAX, Likeness, Line
 from econode.pool.results.differences import SEPARATORS, TEXT_BYTES_MAX, Address
 from econode.values.closeness import compare_numbers
 
 _HEAD_BYTES = 1 << 16
 _EXAMPLE_BYTES = 80
-_WORD_BYTES_MAX = 200
-"""The length above which a word is not searched for numbers or dates."""
+_SHAPED_BYTES_MAX = 8 << 20
+"""The size above which a text's lines are not sorted by their shape."""
 _NUMBER = re.compile(rb"(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)")
+_DIGIT = re.compile(rb"\d")
 _PADDING = re.compile(rb"\s+|(=)=+")
-_UNITS = rb"(?:[num]|\xc2\xb5)?s|secs?|seconds?|min|minutes?|it/s|s/it|[kKMG]i?B/s"
-_TIME_UNIT = re.compile(rb"(?:%b)[.:]?" % _UNITS)
-_DATE_OR_TIMING = re.compile(rb"\d{4}-\d\d-\d\d|\d:\d\d:\d\d|\d(?:%b)\b" % _UNITS)
-"""Finds 2026-01-31, 1:02:03, and the end of 0.12s."""
-_TIME_LABEL = re.compile(
-    rb"(?i)(?:^|[^a-z])(?:(?:run|wall|cpu)?time|timestamp|elapsed|duration|took|seconds|secs|date)"
-    rb"(?![a-z])"
-)
-"""Finds such a word in `elapsed:`, `train_time` or `"wall seconds"`."""
+
+_Numbered = tuple[int, bytes]
+"""A line with its number."""
 
 
-def is_time_label(word: bytes) -> bool:
-    return _TIME_LABEL.search(word[:_WORD_BYTES_MAX]) is not None
-
-
-def has_date(text: bytes) -> bool:
-    return _DATE_OR_TIMING.search(text) is not None
-
-
-def compare(name: str, first: Path, second: Path) -> Comparison | None:
-    """None unless both files are text. Raises OSError."""
+def compare(name: str, first: Path, second: Path, is_log: bool) -> Comparison | None:
+    """None unless both files are text. Only a log has incidental parts. Raises OSError."""
     if not (_is_text(first) and _is_text(second)):
         return None
-    found = Comparison()
-    header: Sequence[bytes] = ()
-    example = ""
-    for number, (ours, theirs) in enumerate(zip_longest(_read(first), _read(second)), 1):
-        if ours is not None and number == 1:
-            header = _split(ours)
+    return _TextDiffer(name, first, second, is_log).compare()
+
+
+class _TextDiffer:
+    """Compares one pair of texts, once."""
+
+    def __init__(self, name: str, first: Path, second: Path, is_log: bool) -> None:
+        self._name = name
+        self._paths = first, second
+        self._is_log = is_log
+        self._has_shapes = max(path.stat().st_size for path in self._paths) <= _SHAPED_BYTES_MAX
+        self._header = next(_read(first), b"")
+        self._headings = [] if _NUMBER.search(self._header) else Line(self._header).words
+        self._found = Comparison()
+
+    def compare(self) -> Comparison:
+        ours, theirs = (sum(1 for _ in _read(path)) for path in self._paths)
         if ours == theirs:
-            found.count_equal(len(_NUMBER.findall(ours)))
-            continue
-        if ours is None or theirs is None or len(found.parts) > PARTS_MAX:
-            example = example or f"in line {number}, {_show(ours or b'', theirs or b'')}"
-            weight = found.equal_weight + len(found.parts) + 1
-            return Comparison({(): Part(name, example, weight)})
-        for inner, part in _compare_lines(found, f"line {number} of {name}", header, ours, theirs):
-            found.parts[number, *inner] = part
-            example = example or f"in line {number}, {part.example}"
-    return found
+            self._compare_in_step(ours)
+        else:
+            if self._has_shapes:
+                self._compare_by_shape()
+            else:
+                self._compare_ends(ours)
+            length = Part(f"the number of lines of {self._name}", f"{ours} against {theirs}", 0)
+            self._found.parts[LENGTH,] = length
+        if len(self._found.parts) <= PARTS_MAX:
+            return self._found
+        part = next(iter(self._found.parts.values()))
+        weight = self._found.equal_weight + len(self._found.parts)
+        return Comparison({(): Part(self._name, f"in {part.name}, {part.example}", weight)})
+
+    def _compare_in_step(self, count: int) -> None:
+        """Compare texts of one length. A repeat may have another, so parts get an alias."""
+        parts = self._found.parts
+        addresses = defaultdict[int, list[Address]](list)
+        for number, pair in enumerate(zip(*map(_read, self._paths), strict=True), 1):
+            for inner, part in self._compare_lines(number, *pair):
+                parts["line", count, number, *inner] = part
+                if self._has_shapes and _find_shape(pair[0]) == _find_shape(pair[1]):
+                    addresses[number].append(inner)
+            if len(parts) > PARTS_MAX:
+                return
+        for shape, lines in _group_by_shape(self._paths[0]).items() if addresses else ():
+            for index, (number, _) in enumerate(lines):
+                for inner in addresses.get(number, ()):
+                    address = "line", count, number, *inner
+                    alias = _address_by_shape(shape, index, len(lines), inner)
+                    parts[address] = parts[address]._replace(alias=alias)
+
+    def _compare_by_shape(self) -> None:
+        ours, theirs = map(_group_by_shape, self._paths)
+        steady = {shape for shape in ours if len(ours[shape]) == len(theirs.get(shape, ()))}
+        for shape in ours | theirs:
+            if shape not in steady:
+                self._compare_unequal(shape, ours.get(shape, []), theirs.get(shape, []))
+                continue
+            pairs = zip(ours[shape], theirs[shape], strict=True)
+            for index, ((number, our), (_, their)) in enumerate(pairs):
+                for inner, part in self._compare_lines(number, our, their):
+                    address = _address_by_shape(shape, index, len(ours[shape]), inner)
+                    self._found.parts[address] = part
+        orders = (
+            sorted((x, shape) for shape in steady for x, _ in y[shape]) for y in (ours, theirs)
+        )
+        if any(our != their for (_, our), (_, their) in zip(*orders, strict=True)):
+            self._found.parts["order",] = Part(f"the order of the lines of {self._name}")
+
+    def _compare_unequal(
+        self, shape: bytes, ours: Sequence[_Numbered], theirs: Sequence[_Numbered]
+    ) -> None:
+        """Compare unequally many lines of one shape: the last ones, and the others by column."""
+        parts = self._found.parts
+        fewer, more = sorted((ours, theirs), key=len)
+        name = f"the lines like {_quote(more[0][1].strip())} in {self._name}"
+        weight = sum(max(1, len(_NUMBER.findall(line))) for _, line in more[len(fewer) :])
+        surplus = Part(name, f"{len(ours)} against {len(theirs)} such lines", weight)
+        if not fewer:
+            parts["shape", shape] = surplus._replace(alias=("shape", shape, "count"))
+            return
+        equal_weight = self._found.equal_weight
+        for inner, part in self._compare_lines(*ours[-1], theirs[-1][1]):
+            parts["shape", shape, "last", *inner] = part
+        weights = Counter[Address]()
+        for (number, our), (_, their) in zip(ours[:-1], theirs[:-1], strict=False):
+            for inner, part in self._compare_lines(number, our, their):
+                weights[inner] += part.weight
+                column = Part(name, part.example, weights[inner], part.looks_like_time)
+                parts["shape", shape, "earlier", *inner] = column
+        parts["shape", shape, "count"] = surplus
+        # The number of these lines may be the result, so the equal ones confirm nothing.
+        self._found.count_equal(equal_weight - self._found.equal_weight)
+
+    def _compare_ends(self, count: int) -> None:
+        """Compare long texts of different lengths: their last lines, and the rest as one part."""
+        ours, theirs = (b"".join(deque(_read(path), 1)) for path in self._paths)
+        for inner, part in self._compare_lines(count, ours, theirs):
+            self._found.parts["end", *inner] = part
+        weight = sum(max(1, len(_NUMBER.findall(line))) for line in _read(self._paths[0]))
+        self._found.parts["line",] = Part(f"all but the last line of {self._name}", "", weight)
+
+    def _compare_lines(
+        self, number: int, ours: bytes, theirs: bytes
+    ) -> Iterator[tuple[Address, Part]]:
+        """Padding counts only if all words are equal, since it often follows a number's width."""
+        found = self._found
+        if ours == theirs:
+            data = timings.remove_times(ours) if self._is_log else ours
+            found.count_equal(len(_NUMBER.findall(data)))
+            found.note_equal_line(data)
+            return
+        name = f"line {number} of {self._name}"
+        line, other = Line(ours), Line(theirs)
+        if line.words == other.words or _outline(ours) != _outline(theirs):
+            yield (), Part(name, _show(ours, theirs), max(1, len(_NUMBER.findall(ours))))
+            return
+        headings = self._headings if len(self._headings) == len(line.words) else ()
+        is_log = self._is_log and not timings.is_record(self._header, ours)
+        for index, (our, their) in enumerate(zip(line.words, other.words, strict=True)):
+            gap = 0.0 if our == their else _measure_gap(our, their)
+            if not (gap or _NUMBER.search(our)):
+                continue
+            likeness = Likeness.NONE
+            if gap or is_log:
+                likeness = max(
+                    timings.rate_pair(our[:WORD_BYTES_MAX], their[:WORD_BYTES_MAX]),
+                    min(line.rate(index, headings), other.rate(index, headings)),
+                )
+            is_whole = max(len(our), len(their)) <= WORD_BYTES_MAX
+            is_incidental = is_log and is_whole and likeness is Likeness.CLEAR
+            if gap:
+                part = Part(name, _show(our, their), 1, bool(likeness), is_incidental)
+                yield ((len(line.words), index),), part._replace(is_slight=gap <= TOLERANCE)
+            else:
+                found.count_equal(not is_incidental)
 
 
 def _is_text(path: Path) -> bool:
@@ -73,8 +184,24 @@ def _read(path: Path) -> Iterator[bytes]:
         yield from iter(partial(file.readline, TEXT_BYTES_MAX), b"")
 
 
-def _split(line: bytes) -> list[bytes]:
-    return list(filter(None, SEPARATORS.split(line)[::2]))
+def _find_shape(line: bytes) -> bytes:
+    """A line without padding, and with a mark for each word that has a digit."""
+    words = filter(None, SEPARATORS.split(line)[::2])
+    return b" ".join([_outline(line), *(b"#" if _DIGIT.search(x) else x for x in words)])
+
+
+def _group_by_shape(path: Path) -> dict[bytes, list[_Numbered]]:
+    groups: dict[bytes, list[_Numbered]] = {}
+    for number, line in enumerate(_read(path), 1):
+        groups.setdefault(_find_shape(line), []).append((number, line))
+    return groups
+
+
+def _address_by_shape(shape: bytes, index: int, count: int, inner: Address) -> Address:
+    """The address of a part in the line `index`, among `count` lines of one shape."""
+    if index == count - 1:
+        return "shape", shape, "last", *inner
+    return "shape", shape, "earlier", *inner, index
 
 
 def _outline(line: bytes) -> bytes:
@@ -84,31 +211,12 @@ def _outline(line: bytes) -> bytes:
     return _PADDING.sub(rb"\1", b"".join(pieces))
 
 
-def _compare_lines(
-    found: Comparison, name: str, header: Sequence[bytes], ours: bytes, theirs: bytes
-) -> Iterator[tuple[Address, Part]]:
-    """Padding counts only if all words are equal, since it often follows a number's width."""
-    words, others = _split(ours), _split(theirs)
-    if words == others or _outline(ours) != _outline(theirs):
-        yield (), Part(name, _show(ours, theirs), max(1, len(_NUMBER.findall(ours))))
-        return
-    labels = header if len(header) == len(words) else ()
-    for index, (word, other) in enumerate(zip(words, others, strict=True)):
-        gap = 0.0 if word == other else _measure_gap(word, other)
-        if not gap:
-            found.count_equal(_NUMBER.search(word) is not None)
-            continue
-        is_time = _looks_like_time(words, labels, index) and _looks_like_time(others, labels, index)
-        part = Part(name, _show(word, other), is_incidental=is_time, is_slight=gap <= TOLERANCE)
-        yield ((len(words), index),), part
-
-
 def _measure_gap(word: bytes, other: bytes) -> float:
     """The largest difference beyond the tolerance between two words' numbers.
 
     It is infinite if they differ in anything else. Whole numbers must be equal.
     """
-    if max(len(word), len(other)) > _WORD_BYTES_MAX:
+    if max(len(word), len(other)) > WORD_BYTES_MAX:
         return float("inf")
     ours, theirs = _NUMBER.split(word), _NUMBER.split(other)
     if ours[::2] != theirs[::2]:
@@ -127,15 +235,9 @@ def _measure_gap(word: bytes, other: bytes) -> float:
     return gap
 
 
-def _looks_like_time(words: Sequence[bytes], labels: Sequence[bytes], index: int) -> bool:
-    """Whether a word is a date, has a unit of time, or stands behind or below such a label."""
-    word = words[index][:_WORD_BYTES_MAX]
-    before = [x for x in words[max(0, index - 2) : index] if x != b":"][-1:]
-    has_label = any(map(is_time_label, (word, *before, *labels[index : index + 1])))
-    has_unit = any(map(_TIME_UNIT.fullmatch, words[index + 1 : index + 2]))
-    return has_date(word) or (bool(_NUMBER.search(word)) and (has_label or has_unit))
+def _quote(text: bytes) -> str:
+    return repr(text[:_EXAMPLE_BYTES].decode(errors="replace"))
 
 
 def _show(ours: bytes, theirs: bytes) -> str:
-    first, second = (repr(x[:_EXAMPLE_BYTES].decode(errors="replace")) for x in (ours, theirs))
-    return f"{first} against {second}"
+    return f"{_quote(ours)} against {_quote(theirs)}"

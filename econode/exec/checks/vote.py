@@ -6,10 +6,12 @@ vary from run to run. What is still unexplained goes to a third witness.
 Invariants:
 - A witness's own repeats never excuse a part of the result that is taken from it.
 - A majority consists of two different owners.
-- Looking like a date or a timing excuses a part only after all repeats, and a third witness.
+- A part is said to vary only if repeats of this very command have differed in it.
+- Looking like a date or a timing excuses a part only beside equal data. It takes all repeats and a
+  third witness, unless that part has varied for another input of the sweep.
 """
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
@@ -17,7 +19,15 @@ from itertools import combinations, permutations
 from typing import Protocol
 
 from econode.exec.checks.comparison import EXIT_CODE, Result, Unavailable
-from econode.exec.checks.part import Comparison, Part, is_covered
+from econode.exec.checks.part import (
+    LENGTH,
+    Comparison,
+    Part,
+    Parts,
+    drop_covered,
+    list_addresses,
+    select_covered,
+)
 from econode.pool.results.differences import Address
 
 _RUNS_MIN, _LONG_RUNS_FOR_BLAME, _RUNS_MAX = 2, 3, 5
@@ -28,9 +38,8 @@ _VARYING_RATIO_MAX = 3
 """A result in which so much more varies than is equal has not been checked."""
 _SIGNALLED = 128
 
-Parts = dict[Address, Part]
 Variation = defaultdict[str, set[Address]]
-"""For each witness's PeerId: the addresses at which its own runs have differed."""
+"""For each witness's PeerId: the addresses at which its own runs have differed, for any input."""
 
 
 class Finding(StrEnum):
@@ -64,12 +73,14 @@ class Verdict:
     The `winner`'s result is delivered. Without one, `obstacle` may say what was missing.
     `difference` is the first one that counts, between the two witnesses in `sides`. The `loser` is
     blamed unless it has an `excuse`. The `doubted` ones have differed, or withheld a file.
+    The `varying` parts have differed between repeats. The `excused` ones are merely incidental.
     """
 
     finding: Finding
     results: dict[Witness, Result]
     winner: Witness | None = None
     varying: list[Part] = field(default_factory=list)
+    excused: list[Part] = field(default_factory=list)
     difference: Part | None = None
     sides: Sequence[Witness] = ()
     loser: Witness | None = None
@@ -80,6 +91,10 @@ class Verdict:
 
 def _weigh(parts: Parts) -> int:
     return sum(part.weight for part in parts.values() if not part.is_incidental)
+
+
+def _choose_example(parts: Parts) -> Part | None:
+    return min(parts.values(), key=lambda part: part.looks_like_time, default=None)
 
 
 class Vote:
@@ -154,7 +169,7 @@ class Vote:
         runs.append(result)
         if len(runs) > 1:
             self._varied[witness] |= self._compare(runs[0], result).parts
-            self._variation[witness.peer].update(self._varied[witness])
+            self._variation[witness.peer].update(list_addresses(self._varied[witness]))
 
     def _add_witnesses(self, count: int) -> bool:
         while len(self._runs) < count:
@@ -185,14 +200,30 @@ class Vote:
     def _list_differences(self, witness: Witness, other: Witness) -> Parts:
         return self._compare(self._runs[witness][0], self._runs[other][0]).parts
 
+    def _list_excusable(self, witness: Witness, other: Witness) -> Parts:
+        """The incidental differences. Times are among them only if they are not the result."""
+        found = self._compare(self._runs[witness][0], self._runs[other][0])
+        parts = {address: part for address, part in found.parts.items() if part.is_incidental}
+        weight = max(1, sum(part.weight for part in parts.values()))
+        if weight <= _VARYING_RATIO_MAX * found.equal_weight:
+            return parts
+        return {address: part for address, part in parts.items() if not part.looks_like_time}
+
     def _list_unexplained(self, witness: Witness, other: Witness) -> Parts:
         """The differences that no other owner has seen vary."""
-        seen = [self._variation[x.peer] for x in self._runs if x.owner != witness.owner]
-        return {
-            address: part
-            for address, part in self._list_differences(witness, other).items()
-            if not any(is_covered(address, addresses) for addresses in seen)
-        }
+        parts = self._list_differences(witness, other)
+        excusable = self._list_excusable(witness, other)
+        for voter in self._runs:
+            if voter.owner != witness.owner:
+                parts = drop_covered(parts, list_addresses(self._varied[voter]))
+                for address in select_covered(excusable, self._variation[voter.peer]):
+                    parts.pop(address, None)
+        return parts
+
+    def _list_unexcused(self, witness: Witness, other: Witness) -> Parts:
+        excusable = self._list_excusable(witness, other)
+        unexplained = self._list_unexplained(witness, other)
+        return {address: part for address, part in unexplained.items() if address not in excusable}
 
     def _list_disputed(self, witness: Witness, other: Witness) -> Parts:
         return self._list_unexplained(other, witness) | self._list_unexplained(witness, other)
@@ -202,8 +233,7 @@ class Vote:
         return bool(self._list_disputed(first, second))
 
     def _confirms(self, witness: Witness, other: Witness) -> bool:
-        unexplained = self._list_unexplained(witness, other).values()
-        return witness.owner != other.owner and all(part.is_incidental for part in unexplained)
+        return witness.owner != other.owner and not self._list_unexcused(witness, other)
 
     def _list_equal_by_chance(self, witness: Witness, other: Witness) -> Parts:
         """The parts that these two results share, although their repeats did not.
@@ -214,12 +244,11 @@ class Vote:
         others = [x for x in self._runs if x is not witness]
         deviations = [self._varied[x] | self._list_differences(witness, x) for x in others]
         deviations.append(self._varied[witness])
-        return {
-            address: part
-            for address, part in (self._varied[witness] | self._varied[other]).items()
-            if not is_covered(address, differing)
-            if sum(is_covered(address, parts) for parts in deviations) >= 2
-        }
+        shared = drop_covered(
+            self._varied[witness] | self._varied[other], list_addresses(differing)
+        )
+        counts = Counter(x for y in deviations for x in select_covered(shared, list_addresses(y)))
+        return {address: part for address, part in shared.items() if counts[address] >= 2}
 
     def _varies_throughout(self, witness: Witness, other: Witness) -> bool:
         found = self._compare(self._runs[witness][0], self._runs[other][0])
@@ -230,18 +259,16 @@ class Vote:
         lucky = self._list_equal_by_chance(witness, other)
         varying |= lucky
         equal_weight = max(0, found.equal_weight - _weigh(lucky))
+        if not (equal_weight or found.has_equal_text) and any(x.weight for x in varying.values()):
+            return True  # a timing is then the only result
         return EXIT_CODE in varying or _weigh(varying) > _VARYING_RATIO_MAX * equal_weight
 
     def _list_lost_parts(self, loser: Witness, winner: Witness, third: Witness) -> Parts:
         """The stable parts in which two witnesses agree with each other, and not with `loser`."""
-        from_third = self._list_unexplained(loser, third)
-        between = self._list_differences(winner, third)
-        return {
-            address: part
-            for address, part in self._list_unexplained(loser, winner).items()
-            if is_covered(address, from_third) and not is_covered(address, between)
-            if not part.is_incidental
-        }
+        from_third = list_addresses(self._list_unexplained(loser, third))
+        between = list_addresses(self._list_differences(winner, third))
+        from_both = select_covered(self._list_unexcused(loser, winner), from_third)
+        return drop_covered(from_both, between)
 
     def _judge(self) -> Verdict:
         witnesses = list(self._runs)
@@ -255,7 +282,7 @@ class Vote:
                     verdict.finding = Finding.OUTVOTED
                     verdict.loser = loser
                     verdict.doubted = [loser]
-                    verdict.difference = next(iter(lost.values()))
+                    verdict.difference = _choose_example(lost)
                     verdict.sides = loser, winner
                     verdict.excuse = self._find_excuse(loser, lost)
                 return verdict
@@ -266,8 +293,8 @@ class Vote:
         if self._varies_throughout(first, second):
             return self._accept(first, second)
         verdict = self._make_verdict(Finding.DIFFER)
-        parts = self._list_disputed(first, second).values()
-        verdict.difference = min(parts, key=lambda part: part.is_incidental, default=None)
+        parts = self._list_unexcused(first, second) | self._list_unexcused(second, first)
+        verdict.difference = _choose_example(parts or self._list_disputed(first, second))
         verdict.sides = first, second
         verdict.doubted = witnesses
         return verdict
@@ -275,12 +302,18 @@ class Vote:
     def _accept(self, winner: Witness, other: Witness) -> Verdict:
         # A part that the repeats saw vary is named even if these two results happen to share it.
         seen = self._varied[winner] | self._varied[other]
-        varying = list((seen | self._list_differences(winner, other)).values())
+        differing = self._list_differences(winner, other)
+        varied = set[Address]().union(*(list_addresses(self._varied[x]) for x in self._runs))
+        varying = list((seen | select_covered(differing, varied)).values())
+        steady = drop_covered(differing, varied).values()
         if self._varies_throughout(winner, other):
             self._obstacle = "the result varies throughout"
             verdict = self._make_verdict(Finding.UNCHECKED)
         else:
-            verdict = self._make_verdict(Finding.AGREE_IN_PART if varying else Finding.AGREE)
+            verdict = self._make_verdict(
+                Finding.AGREE_IN_PART if seen or differing else Finding.AGREE
+            )
+            verdict.excused = list(steady)
             verdict.winner = winner
             verdict.sides = winner, other
         verdict.varying = varying
@@ -297,10 +330,14 @@ class Vote:
         codes = [run.outcome.exit_code or 0 for run in self._runs[loser]]
         # Its owner's load can make a command fail now and then.
         has_flaked = EXIT_CODE in lost and codes[0] and (codes[0] >= _SIGNALLED or 0 in codes)
-        own_variation = self._variation[loser.peer]
-        may_be_chance = self._read_run_ms() >= _LONG_MS and all(
-            is_covered(address, own_variation) for address in lost
-        )
+        has_varied = not drop_covered(lost, self._variation[loser.peer])
+        may_be_chance = self._read_run_ms() >= _LONG_MS and has_varied
+        grave = {
+            x: part for x, part in lost.items() if not (part.is_slight or part.looks_like_time)
+        }
+        varied = (x for voter in self._runs if voter is not loser for x in self._varied[voter])
+        unsteady_texts = {address[:-1] for address in varied if address[-1] == LENGTH}
+        listings = {x.listing for x in stated}
         excuses = {
             "not all machines could tell which programs they used": len(stated) < len(outcomes),
             "a run had the network, a GPU or a granted folder": any(x.has_grants for x in stated),
@@ -309,6 +346,10 @@ class Vote:
             "the versions of the programs differ": len({x.programs for x in stated}) > 1,
             "a run was disturbed": has_flaked or any(x.was_disturbed for x in stated),
             "the difference is slight": all(part.is_slight for part in lost.values()),
+            "the difference looks like a timing or a date": not grave,
+            "the text's length varies, so other lines may": not drop_covered(grave, unsteady_texts),
+            "not all machines could tell in which order they list folders": b"" in listings,
+            "the machines list folders in different orders": len(listings) > 1,
             "the part varied there, and too few runs rule out chance": may_be_chance,
             "the others could not repeat the command": any(
                 witness is not loser and witness in self._failed for witness in self._runs

@@ -175,6 +175,8 @@ class Conditions(msgspec.Struct, frozen=True):
     `processor` is a digest of the CPU's features. `programs` is one of the code that the run has
     used from outside the project, and empty if that is unknown. A run `has_grants` if it had the
     network, a GPU or a folder of its seller. It `was_disturbed` by a restart or by the kernel.
+    `listing` is a digest of the order in which its machine lists folders; empty if that is unknown,
+    as before revision 6.
     """
 
     cores: _Count
@@ -182,6 +184,7 @@ class Conditions(msgspec.Struct, frozen=True):
     programs: _Digest
     has_grants: bool
     was_disturbed: bool
+    listing: _Digest = b""
 
 
 class Leftovers(msgspec.Struct, frozen=True):

@@ -2,22 +2,26 @@
 
 import io
 import json
+import os
 import pickle
 import random
 import struct
 import threading
 import zipfile
 from collections import defaultdict
+from contextlib import nullcontext
 from itertools import count, cycle
 from types import SimpleNamespace
 from unittest.mock import Mock
 
+import msgspec
 import numpy as np
 import pytest
 from msgspec.structs import replace
 
-from econode.exec.checks import witnesses
+from econode.exec.checks import texts, witnesses
 from econode.exec.checks.comparison import Comparer, Result
+from econode.exec.checks.conclusion import describe
 from econode.exec.checks.vote import Finding, Vote
 from econode.exec.checks.witnesses import Runner, collect_result, make_output
 from econode.exec.link import Seller
@@ -27,8 +31,9 @@ from econode.folders.chunking import cut_bytes
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.messages import STDOUT, Collected, Conditions, Outcome
 from econode.problem import Problem
+from node.folders.listing_order import digest_listing_order
 
-ALIKE = Conditions(2, b"processor", b"programs", has_grants=False, was_disturbed=False)
+ALIKE = Conditions(2, b"processor", b"programs", False, False, listing=b"order")
 
 
 class Machine:
@@ -65,7 +70,7 @@ class Machine:
 
 @pytest.fixture
 def vote(tmp_path):
-    def decide(*given):
+    def decide(*given, variation=None):
         machines = [each if isinstance(each, Machine) else Machine(each) for each in given]
         for name, machine in zip("abcd", machines, strict=False):
             machine.peer = machine.name = name
@@ -78,7 +83,8 @@ def vote(tmp_path):
             )
 
         compare = Comparer(Baseline(Terms(), {}, {}), tmp_path).compare
-        ballot = Vote(compare, lambda some: [x.run() for x in some], recruit, defaultdict(set))
+        variation = defaultdict(set) if variation is None else variation
+        ballot = Vote(compare, lambda some: [x.run() for x in some], recruit, variation)
         return ballot.decide({machine: machine.run() for machine in machines[:2]})
 
     return decide
@@ -140,7 +146,8 @@ def test_one_altered_number_is_outvoted_unless_it_is_within_the_tolerance(vote, 
                 assert verdict.winner is not verdict.loser
             else:
                 assert verdict.finding in (Finding.AGREE, Finding.AGREE_IN_PART)
-                assert not any(part.weight for part in verdict.varying)
+                assert not verdict.varying
+                assert not any(part.weight for part in verdict.excused)
 
 
 @pytest.mark.parametrize(
@@ -215,14 +222,168 @@ def test_an_unseeded_generator_blames_nobody(vote):
         assert {vote(program, program, program).finding for _ in range(20)} <= findings
 
 
-@pytest.mark.parametrize(
-    "text", ["took {}", "5 passed in {}s", "{} ms", '{{"train_time": {}}}', "n,seconds\n1,{}"]
-)
-def test_a_steady_timing_of_a_slower_machine_blames_nobody(vote, text):
-    slow, fast = (lambda: text.format(3)), (lambda: text.format(2))
-    assert vote(slow, fast).finding is Finding.AGREE_IN_PART
+TIMINGS = ["took {}", "in {}s", "{} ms", "train_time={}", "{} min 5 s", "n seconds\nall {}"]
+TIMINGS += ["on 2027-01-0{}", "real 0m{}.5s", "2027-01-0{} 12:00:00,123 done"]
+
+
+@pytest.mark.parametrize("name", ["", "train.log", "logs/a.txt"])
+@pytest.mark.parametrize("text", TIMINGS)
+def test_a_steady_timing_in_a_log_is_excused_and_called_so(vote, name, text):
+    slow, fast = (lambda x=x: {name: text.format(x) + "\nsum 42\n"} for x in (3, 2))
+    verdict = vote(slow, fast)
+    assert (verdict.finding, verdict.varying, len(verdict.excused)) == (
+        Finding.AGREE_IN_PART,
+        [],
+        1,
+    )
+    assert "apart from what looks like a timing or a date: line" in describe(verdict)
     verdict = vote(slow, fast, fast)
     assert (verdict.winner.program, verdict.loser) == (fast, None)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        *(("", text) for text in TIMINGS[:-1]),
+        ("", "Results\nstart 2027-01-01\nlimit 9 s\nend 2027-01-0{}\n"),
+        ("", "rows 7\n" + "{0} s\n" * 4),
+        ("", "n,seconds\n1,{}"),
+        ("", '{{"n": 1, "train_time": {}}}'),
+        ("", "rows 7\ntook {} steps"),
+        ("", "rows 7\ntime_steps={}"),
+        ("", "rows 7\n2027-01-04/best-{}"),
+        ("trips.csv", "id,duration\n1,{}\n"),
+        ("due.txt", "invoice 17 is due on 2027-01-0{}\n"),
+        ("metrics.json", '{{"loss": 0.5, "elapsed": {}}}'),
+    ],
+)
+def test_a_timing_that_may_be_a_result_is_not_excused_and_blames_nobody(vote, name, text):
+    odd, usual = (lambda x=x: {name: text.format(x)} for x in (3, 2))
+    verdict = vote(odd, usual)
+    assert verdict.finding is Finding.DIFFER
+    assert "looks like a timing or a date" in describe(verdict)
+    verdict = vote(odd, usual, usual)
+    assert (verdict.finding, verdict.winner.program) == (Finding.OUTVOTED, usual)
+    assert "looks like a timing" in verdict.excuse
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        *(f"mean={{}} {rest} max=12" for rest in ("min=1", "min = 1", "min: 1", "min 1", "s=1")),
+        *("mean {}, min 1", "12 seconds, {} rows", "time:12 {}"),
+        "time is 12\n{} of 20",
+    ],
+)
+def test_a_number_beside_a_word_of_time_is_no_timing(vote, text):
+    wrong, right = (lambda x=x: text.format(x) for x in (9.75, 5.25))
+    assert vote(wrong, right).finding is Finding.DIFFER
+    assert is_blamed(vote(wrong, right, right))
+
+
+def test_a_date_in_a_name_excuses_no_other_number(vote):
+    def program(name):
+        return lambda: {name: "sum 42"}
+
+    usual = program("2027-01-04/best-3.txt")
+    assert vote(program("2027-01-05/best-3.txt"), usual).finding is Finding.AGREE_IN_PART
+    assert vote(program("2027-01-04/best-7.txt"), usual).finding is Finding.DIFFER
+
+
+@pytest.mark.parametrize(
+    ("name", "text", "finding"),
+    [
+        ("", "took {} s", Finding.UNCHECKED),
+        ("", "a cat\ntook {} s", Finding.AGREE_IN_PART),
+        ("metrics.json", '{{"loss": 0.5, "elapsed": {}}}', Finding.AGREE_IN_PART),
+    ],
+)
+def test_a_timing_that_has_varied_confirms_nothing_by_itself(vote, name, text, finding):
+    ticks = count()
+    verdict = vote(*[lambda: {name: text.format(next(ticks))}] * 2)
+    assert (verdict.finding, len(verdict.varying), verdict.excused) == (finding, 1, [])
+
+
+def test_another_input_of_a_sweep_excuses_only_a_timing(vote):
+    ticks = count()
+    variation = defaultdict(set)
+    vote(*[lambda: f"rows 7\nsum {next(ticks)}\ntook {next(ticks)} s"] * 2, variation=variation)
+    machines = [Machine(lambda x=x: f"rows 7\nsum 1\ntook {x} s") for x in (2, 3)]
+    verdict = vote(*machines, variation=variation)
+    assert (verdict.varying, len(verdict.excused), machines[0].runs) == ([], 1, 1)
+    programs = (lambda x=x: f"rows 7\nsum {x}\ntook 2 s" for x in (1, 2))
+    assert vote(*programs, variation=variation).finding is Finding.DIFFER
+
+
+def make_log(lengths, ending, name=""):
+    """A program whose log has these numbers of lines in turn, before its `ending`."""
+    lengths, ticks = cycle(lengths), count(sum(lengths) * lengths[0])
+
+    def program():
+        waits = "".join(f"waiting, try {x}\n" for x in range(next(lengths)))
+        log = f"rows 7\n{waits}took {next(ticks)} s\n{ending}\n"
+        return {name: log, "table.csv": "1,2,3\n" * 99}
+
+    return program
+
+
+@pytest.mark.parametrize("name", ["", "run.log"])
+@pytest.mark.parametrize("first", [(2, 5, 3), (3, 1, 0), (0, 4, 2)])
+@pytest.mark.parametrize(
+    ("right", "wrong"),
+    [
+        ("sum 42", "sum 43"),
+        ("a cat", "a dog"),
+        ("sum 42\ndone", "sum 43\ndone"),
+        ("sum 42", "sum 42\nsum 43"),
+        ("cat\ndog", "dog\ncat"),
+    ],
+)
+def test_a_logs_varying_length_excuses_no_other_line(vote, name, first, right, wrong):
+    def decide(ending, *others):
+        logs = [make_log(first, ending, name), *(make_log(x, right, name) for x in others)]
+        return vote(*logs), logs
+
+    verdict, _ = decide(right, (3, 4, 1))
+    assert (verdict.finding, verdict.excused) == (Finding.AGREE_IN_PART, [])
+    assert decide(wrong, (3, 4, 1))[0].finding is Finding.DIFFER
+    verdict, logs = decide(wrong, (3, 4, 1), (6, 2, 3))
+    assert verdict.winner.program in logs[1:]
+    assert not is_blamed(verdict)
+
+
+def test_the_last_line_of_a_very_long_log_is_compared(vote, monkeypatch):
+    monkeypatch.setattr(texts, "_SHAPED_BYTES_MAX", 10)
+    for ending, finding in (("sum 42", Finding.AGREE_IN_PART), ("sum 43", Finding.DIFFER)):
+        assert vote(make_log((2, 5), ending), make_log((3, 4), "sum 42")).finding is finding
+
+
+def test_the_order_of_a_listing_has_a_digest(tmp_path, monkeypatch):
+    (project := tmp_path / "project" / "data").mkdir(parents=True)
+    for name in "abc":
+        (project / name).symlink_to("..")
+
+    def digest(reversed_folder):
+        def scan(folder):
+            if isinstance(folder, int):
+                return scandir(folder)
+            entries = sorted(scandir(folder), key=lambda entry: entry.name)
+            return nullcontext(entries[:: -1 if reversed_folder in folder else 1])
+
+        with monkeypatch.context() as patch:
+            patch.setattr(os, "scandir", scan)
+            return digest_listing_order([project.parent], tmp_path / "scratch")
+
+    scandir = os.scandir
+    assert digest(b"/none") == digest(b"/neither") != b""
+    assert len({digest(b"/none"), digest(b"/project/data"), digest(b"/scratch/")}) == 3
+    assert not any((tmp_path / "scratch").iterdir())
+
+
+def test_the_conditions_of_release_0_6_are_read():
+    fields = msgspec.structs.asdict(ALIKE)
+    del fields["listing"]
+    assert msgspec.convert(fields, Conditions).listing == b""
 
 
 @pytest.mark.parametrize(
@@ -234,6 +395,8 @@ def test_a_steady_timing_of_a_slower_machine_blames_nobody(vote, text):
         ({"programs": b""}, "which programs"),
         ({"has_grants": True}, "network"),
         ({"was_disturbed": True}, "disturbed"),
+        ({"listing": b"other"}, "different orders"),
+        ({"listing": b""}, "in which order"),
     ],
 )
 def test_unequal_conditions_lose_the_vote_without_blame(vote, conditions, excuse):
@@ -277,13 +440,14 @@ def test_another_spelling_of_a_number_hides_nothing(vote, right, wrong):
 
 
 @pytest.mark.parametrize("protocol", [2, 4])
-def test_only_the_value_of_a_time_key_in_a_pickle_is_excused(vote, protocol):
+def test_a_time_key_in_a_pickle_is_not_excused_but_blames_nobody(vote, protocol):
     def program(loss, time):
         rows = [{"loss": 0.9, "time": 1.0}, {"loss": loss, "time": time}]
         return lambda: {"log.pkl": pickle.dumps(rows, protocol)}
 
-    assert vote(program(0.7, 5.0), program(0.7, 2.0)).finding is Finding.AGREE_IN_PART
-    assert vote(program(0.01, 2.0), program(0.7, 2.0)).finding is Finding.DIFFER
+    assert vote(program(0.7, 5.0), program(0.7, 2.0)).finding is Finding.DIFFER
+    assert "timing" in vote(program(0.7, 5.0), *[program(0.7, 2.0)] * 2).excuse
+    assert is_blamed(vote(program(0.01, 5.0), *[program(0.7, 2.0)] * 2))
     assert vote(program(0.7, "text"), program(0.7, 2.0)).finding is Finding.DIFFER
 
 

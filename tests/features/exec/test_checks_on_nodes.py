@@ -76,6 +76,18 @@ def test_a_timing_is_named_and_a_random_result_is_held(user):
     assert not (user.folder / "r.txt").exists()
 
 
+def test_a_sellers_score_is_explained_as_it_is_shown(user):
+    seller = user.lab.peer_ids["two"]
+    user.sh("true", *user.name("two"))
+
+    def is_derived():
+        scores = user.lab.type("buyer", "reputation", "show", seller)["direct"]
+        told = user.type("reputation", "explain", seller)[0]
+        return any(f"= {x['score_ppm']} ppm" in told for x in scores if x["score_ppm"])
+
+    wait_until(is_derived, "the same score", 40)
+
+
 def test_two_versions_are_held_until_one_is_named(user):
     summary, check, text = user.check(LIE, *user.name("one", "liar"), code=125)
     assert (check["verdict"], check["blamed"]) == ("differ", [])

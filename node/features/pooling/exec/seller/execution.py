@@ -46,6 +46,7 @@ from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.sale import Sale
 from node.features.pooling.runs.store import RunStore
 from node.features.pooling.runs.streams import RunStreams
+from node.folders.listing_order import digest_listing_order
 from node.home.folder import SCRATCH_NAME
 from node.machine.beat import await_beat
 from node.place import NodeContext
@@ -220,9 +221,13 @@ class CommandRunner:
                     spec, warning = await _to_thread(move_home, spec, image)
                     if warning:
                         run.warn(warning)
+                listing = b""
+                if order.is_checked:  # the command may change the order
+                    trees = [spec.folder, *(mount.source for mount in shared)]
+                    listing = await _to_thread(digest_listing_order, trees, spec.scratch.parent)
                 self._stop_if_revoked(attempt)
                 await self._record_start(run, spec)
-                return await self._run_container(attempt, order, spec)
+                return _add_listing(await self._run_container(attempt, order, spec), listing)
 
     def _make_spec(
         self,
@@ -351,6 +356,13 @@ async def _describe_conditions(
         has_grants=bool(spec.has_network or spec.gpus or spec.granted_folders),
         was_disturbed=run.record.starts > 1 or container.has_seen_memory_kill(),
     )
+
+
+def _add_listing(outcome: Outcome, listing: bytes) -> Outcome:
+    if outcome.conditions is None:
+        return outcome
+    conditions = msgspec.structs.replace(outcome.conditions, listing=listing)
+    return msgspec.structs.replace(outcome, conditions=conditions)
 
 
 def count_promised_gpus(order: Order) -> int:
