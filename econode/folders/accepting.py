@@ -136,7 +136,7 @@ class Acceptance:
             if any(self._clashes(held.entry, written) for held in present):
                 obstacle = "several runs have written it; the other versions stay held"
             if obstacle:
-                report.refused[unit[0].unit[1]] = obstacle
+                report.refused[_name_unit(unit)] = obstacle
                 continue
             accepted += unit
             steps |= {path: Step(Entry(path, Kind.DELETED)) for path in self._list_surplus(unit)}
@@ -191,6 +191,14 @@ class Acceptance:
     def _is_unsent_link(self, path: bytes) -> bool:
         local = self._tree.read(path)
         return local is not None and local.kind is Kind.LINK
+
+
+def _name_unit(unit: list[Held]) -> bytes:
+    """The path by which a refusal names a unit. A model's root is no path, so a file stands in."""
+    _, root = unit[0].unit
+    if not root.endswith(b"/"):
+        return root
+    return max(unit, key=lambda held: held.reason.needs_name).entry.path
 
 
 def _is_whole_database(held: Held) -> bool:

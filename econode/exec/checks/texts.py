@@ -140,7 +140,9 @@ class _TextDiffer:
         """Padding counts only if all words are equal, since it often follows a number's width."""
         found = self._found
         if ours == theirs:
-            data = timings.remove_times(ours) if self._is_log else ours
+            # Beside so much equal data, equal timings decide nothing, and the search is slow.
+            is_searched = self._is_log and found.equal_weight < PARTS_MAX
+            data = timings.remove_times(ours) if is_searched else ours
             found.count_equal(len(_NUMBER.findall(data)))
             found.note_equal_line(data)
             return

@@ -31,7 +31,7 @@ _LOG_NAME = re.compile(
 )
 _PROSE = re.compile(rb"[,;] |:\d\d,\d{3} ")
 """Finds a comma that separates no fields: in a sentence, or before the milliseconds of a log."""
-_JSON_LINE = re.compile(rb'\s*(?:\[?\s*\{\s*)?"[^"]*"\s*:')
+_JSON_LINE = re.compile(rb'\s*+(?:\[?\s*+\{\s*+)?"[^"]*"\s*:')
 
 
 class Likeness(IntEnum):

@@ -63,7 +63,8 @@ def test_an_edit_of_the_settings_holds_even_a_trusted_partners_weights(tmp_path)
     (trip.home / "m/config.json").write_text("mine")
     report = trip.fetch(write("m/model.gguf m/config.json"), is_trusted=True)
     assert list_holds(report) == {"m/config.json": "changed", "m/model.gguf": "set"}
-    assert trip.accept("m").refused
+    assert list(trip.accept("m").refused) == [b"m/config.json"]
+    assert not trip.accept("m/config.json").held
 
 
 @pytest.mark.parametrize("part", ["", "1"])
