@@ -45,15 +45,15 @@ def test_another_partner_gets_no_held_result_and_the_user_is_told(tmp_path):
 def test_a_yes_covers_the_same_places_at_the_same_partner_and_never_sources(tmp_path):
     trip = Trip(tmp_path, "mkdir out; touch out/plot.py out/params.yaml")
     trip.screen.answer = "y"
-    first = trip.run("mkdir -p runs/1; echo 1 | tee runs/1/run.sh out/new.py out/plot.py step1.pt")
+    first = trip.run("mkdir -p runs/1; echo 1 | tee runs/1/run.sh out/new.py out/plot.py step1.pkl")
     assert list_holds(first) == {"out/plot.py": "own-source"}
     trip.accept("out/plot.py")
     trip.screen.answer = None
-    covered = "out/2/a.pt runs/2/run.sh step20.pt"
-    others = ["other.pt", "out/2/__init__.py", "out/conftest.py", "out/params.yaml", "out/plot.py"]
+    covered = "out/2/a.pkl runs/2/run.sh step20.pkl"
+    others = ["other.pkl", "out/2/__init__.py", "out/conftest.py", "out/params.yaml", "out/plot.py"]
     report = trip.run(f"mkdir out/2 runs/2; echo 2 | tee {covered} {' '.join(others)}")
     assert sorted(list_holds(report)) == others
-    assert list(list_holds(trip.run("echo 3 > out/2/a.pt", seller="cy"))) == ["out/2/a.pt"]
+    assert list(list_holds(trip.run("echo 3 > out/2/a.pkl", seller="cy"))) == ["out/2/a.pkl"]
 
 
 @pytest.mark.parametrize("disguise", ["touch out/CURRENT", "echo 'PK: a.pkl' > out/a.yaml"])
