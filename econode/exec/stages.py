@@ -43,12 +43,13 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
 
 
 def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMachine | None") -> int:
-    from econode.exec.sweeps import attended, detached, inputs
-    from econode.exec.sweeps.confinement import read_given_inputs
+    from econode.exec.inputs.confinement import read_given_inputs
+    from econode.exec.inputs.sources import list_hints
+    from econode.exec.sweeps import attended, detached
     from econode.exec.sweeps.sweep import Sweep
 
     given = read_given_inputs(options, consent)
-    for hint in inputs.list_hints(options.argv, given, options.has_columns):
+    for hint in list_hints(options.argv, given, options.has_columns):
         link.display.print_status(hint)
     with closing(OpenJob(options, link, consent, len(given))) as job, _open_stages(job) as stages:
         with job.fail_on_error():

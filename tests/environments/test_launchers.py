@@ -10,7 +10,7 @@ import pytest
 from econode.environments.launchers import resolve
 from econode.environments.program_packages import suggest_option
 from econode.environments.uv_stand_in import SCRIPT
-from econode.exec.sweeps.inputs import fill_placeholders
+from econode.exec.inputs.placeholders import fill_placeholders
 from econode.project.file_kinds import FileKind, _classify_name
 from node.problem import Problem
 

@@ -13,6 +13,8 @@ from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.display import shorten
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo, Parcel
@@ -21,7 +23,6 @@ from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
 from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
-from econode.exec.sweeps import inputs
 from econode.exec.sweeps.division import Division, find_path
 from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
 from econode.folders.baseline import Baseline
@@ -48,7 +49,7 @@ class Sweep:
     Making one fetches the jobs that it resumes or follows. Methods raise Problem.
     """
 
-    def __init__(self, job: OpenJob, given: Sequence[inputs.Input]) -> None:
+    def __init__(self, job: OpenJob, given: Sequence[Input]) -> None:
         self.job = job
         self.cores = job.options.cores or 1
         self.items = make_items(given)
@@ -100,7 +101,7 @@ class Sweep:
         return self.job.open_project(os.fsencode(find_root(self.job.link, self._resumed)))
 
     def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
-        return inputs.fill_placeholders(self.job.options.argv, item.text, item.number, item.columns)
+        return fill_placeholders(self.job.options.argv, item.text, item.number, item.columns)
 
     def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
         """An input's words and variables, as a member of an array has them. Those of --env win."""

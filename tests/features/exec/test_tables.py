@@ -8,7 +8,8 @@ from contextlib import suppress
 
 import pytest
 
-from econode.exec.sweeps.inputs import fill_placeholders, list_hints, read_inputs
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.inputs.sources import list_hints, read_inputs
 from node.problem import Problem
 
 HOSTILE = "a  b'\"$(touch x)`touch x`;*{}{1}{v}\n\\.gz"

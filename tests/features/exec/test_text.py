@@ -7,7 +7,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from econode.exec.sweeps.inputs import fill_placeholders, read_inputs
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.inputs.sources import read_inputs
 from econode.text.terminal import TerminalFilter
 from node.problem import Problem
 

@@ -9,7 +9,7 @@ from contextlib import closing
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.exec.sweeps.inputs import Input, make_inputs, read_inputs
+from econode.exec.inputs.sources import Input, make_inputs, read_inputs
 from econode.folders.consent import Consent
 from econode.folders.project import Project
 from econode.folders.scope import is_within
