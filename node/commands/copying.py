@@ -64,7 +64,7 @@ def add_typed_options(text: str) -> str:
         verb, command = _find_verb(typer.main.get_command(choose_branch(words)), words)
         if command is None or verb in _REMOTE_VERBS or _FOR_OTHERS.search(text, 0, matched.start()):
             return matched[0]
-        rest_of_command = re.split(r"`|\beconode ", text[matched.end() :])[0]
+        rest_of_command = re.split(r"`|(?<![\w/.-])econode ", text[matched.end() :])[0]
         accepted_options = {name for parameter in command.params for name in parameter.opts}
         added = [
             f" {name} {quote(value)}"

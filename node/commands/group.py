@@ -8,6 +8,7 @@ import typer
 from typer.core import TyperArgument, TyperCommand, TyperGroup
 
 from node.commands.naming import note_home
+from node.commands.repeated import refuse_repeated_values
 
 _SYNONYMS = {"stop": ("down",), "start": ("up",)}
 _SUBCOMMAND_OPTIONS = ("--home", "--committee", "--json")
@@ -32,7 +33,7 @@ class Verb(TyperCommand):
 
     def make_parser(self, ctx: Any) -> Any:
         """Make a parser that reads -5 as a value, not an option, if the command takes free text."""
-        parser = super().make_parser(ctx)
+        parser = refuse_repeated_values(super().make_parser(ctx), ctx)
         process_option = parser._process_opts
 
         def process_argument(arg: str, state: Any) -> None:
@@ -101,6 +102,9 @@ class Group(TyperGroup):
                 error.possibilities = None  # type: ignore[attr-defined]
                 error.message += f". Put it after the subcommand: {ctx.command_path} VERB {name}"
             raise
+
+    def make_parser(self, ctx: Any) -> Any:
+        return refuse_repeated_values(super().make_parser(ctx), ctx)
 
     def resolve_command(self, ctx: Any, args: list[str]) -> Any:
         try:

@@ -17,6 +17,7 @@ from node.commands.governance import committee, genesis, member, stake, upgrade
 from node.commands.group import Group
 from node.commands.ledgers import proof, recovery, trace
 from node.commands.peers import directory, reputation
+from node.commands.repeated import guard_plugin
 from node.commands.status import network
 from node.features import import_from_features
 from node.problem import Problem
@@ -123,6 +124,7 @@ def _load_plugin(entry_point: metadata.EntryPoint) -> Any:
         # Only this plugin's command reports the error, when it is used; the others still work.
         return _make_unusable(entry_point.name, str(error))
     command.name = entry_point.name
+    guard_plugin(command)
     return command
 
 
