@@ -1,16 +1,23 @@
-"""Fills an input of `--each` into the command."""
+"""Fills an input of `--each` into the command, so that its values arrive unchanged, and as data."""
 
 import os
 import re
 from collections.abc import Mapping, Sequence
+from functools import lru_cache
 from types import MappingProxyType
+from typing import NamedTuple
 
+from econode.exec.inputs import limits, programs
+from econode.exec.inputs.limits import Limit
+from econode.exec.inputs.markers import MARKER, make_marker
 from econode.exec.inputs.tables import Row
+from econode.problem import Problem
+from econode.text.wording import flag
+
+NO_COLUMNS: Mapping[str, str] = MappingProxyType({})
 
 _BRACED = re.compile(r"(?<!\$)\{([^{}]*)\}")
 """Matches a word in braces, but not the shell's own ${word}."""
-_SHELL_SYNTAX = r"""\\.|\$\(|['"`()]"""
-"""Matches an escaped character, `$(`, a quote or a parenthesis."""
 _VARIABLES = {
     "": "ECONODE_INPUT",
     ".": "ECONODE_INPUT_ROOT",
@@ -19,18 +26,28 @@ _VARIABLES = {
     "/.": "ECONODE_INPUT_STEM",
     "#": "ECONODE_INPUT_NUMBER",
 }
-_SHELLS = ("sh", "bash", "dash", "zsh", "ksh")
-_SHELL_OPTIONS = re.compile(r"(-[a-z]*[oO] \w+ |--?[a-z]+ )*-[a-z]*c[a-z]*")
-"""Matches shell options that end with -c, such as `-ec` or `-o pipefail -c`."""
-NO_COLUMNS: Mapping[str, str] = MappingProxyType({})
+
+
+class _Template(NamedTuple):
+    """An analysed command. The marker with the number `n` stands for `placeholders[n]`."""
+
+    words: list[str]
+    placeholders: list[str]
+    references: dict[int, str]
+    """As in `shell_quoting.Rewriting`."""
+    limits: list[Limit]
 
 
 def fill_placeholders(
     argv: Sequence[str], text: str, number: int, columns: Mapping[str, str] = NO_COLUMNS
 ) -> tuple[list[str], dict[str, str]]:
-    """The command for one input, and its variables. Without placeholders, the input is appended."""
+    """The command for one input, and its variables. Without placeholders, the input is appended.
+
+    Raises Problem if a value could run as code, or change on its way.
+    """
     name = os.path.basename(text.rstrip("/"))
     values = {
+        **columns,
         "": text,
         ".": os.path.splitext(text)[0],
         "/": name,
@@ -38,20 +55,22 @@ def fill_placeholders(
         "/.": os.path.splitext(name)[0],
         "#": str(number),
     }
-    values = {**columns, **values}
     variables = {**_name_column_variables(columns), **_VARIABLES}
-    used = [key for key in list_braced_words(argv) if key in columns]
-    keys = "|".join(map(re.escape, [*_VARIABLES, *used]))
-    placeholder = re.compile(rf"(?<!\$)\{{({keys})\}}")
-    words = argv if any(map(placeholder.search, argv)) else [*argv, "{}"]
-    filled = []
-    for index, word in enumerate(words):
-        if not _precedes_shell_script(words[:index]):
-            filled.append(placeholder.sub(lambda match: values[match[1]], word))
-        elif word == "{}" and not columns:
-            filled.append('eval "$ECONODE_INPUT"')  # each line is itself a command
-        else:
-            filled.append(_refer_to_variables(word, placeholder, variables))
+    used = tuple(key for key in list_braced_words(argv) if key in columns)
+    template = _analyse(tuple(argv), used, has_columns=bool(columns))
+    for limit in template.limits:
+        key = template.placeholders[limit.number][1:-1]
+        if not limit.values.allows(values[key]):
+            raise _make_refusal(limit, key, values[key], variables[key], number)
+
+    def fill(marker: re.Match[str]) -> str:
+        placeholder = template.placeholders[int(marker[1])]
+        reference = template.references.get(int(marker[1]))
+        if reference is None:
+            return values[placeholder[1:-1]]
+        return reference % variables[placeholder[1:-1]] if reference else placeholder
+
+    filled = [MARKER.sub(fill, word) for word in template.words]
     return filled, {variables[key]: value for key, value in values.items()}
 
 
@@ -61,42 +80,60 @@ def list_braced_words(argv: Sequence[str]) -> list[str]:
     return [word for word in dict.fromkeys(words) if word not in _VARIABLES]
 
 
+@lru_cache(maxsize=1)  # all inputs of a sweep have one command
+def _analyse(argv: tuple[str, ...], used: tuple[str, ...], has_columns: bool) -> _Template:
+    words, placeholders = _mark(argv, used)
+    reading = programs.read_command(words)
+    references: dict[int, str] = {}
+    found = reading.limits
+    for script in {script.position: script for script in reversed(reading.scripts)}.values():
+        word = words[script.position]
+        whole = MARKER.fullmatch(word)
+        if whole and placeholders[int(whole[1])] == "{}" and not has_columns:
+            if script.gets_variables:  # each line is itself a command
+                references[int(whole[1])] = 'eval "$%s"'
+        elif MARKER.search(word):
+            from econode.exec.inputs.shell_quoting import rewrite_script  # loads the parser
+
+            rewriting = rewrite_script(word, script.shell, script.gets_variables)
+            words[script.position] = rewriting.text
+            references |= rewriting.references
+            found += rewriting.limits
+    references |= {number: "" for number, text in enumerate(placeholders) if MARKER.match(text)}
+    binding = [limit for limit in dict.fromkeys(found) if references.get(limit.number) != ""]
+    return _Template(words, placeholders, references, binding)
+
+
+def _mark(argv: Sequence[str], used: Sequence[str]) -> tuple[list[str], list[str]]:
+    """The command with markers, and the text of each. Text that resembles a marker gets one too."""
+    keys = "|".join(map(re.escape, [*_VARIABLES, *used]))
+    placeholder = re.compile(rf"(?<!\$)\{{(?:{keys})\}}")
+    words = argv if any(map(placeholder.search, argv)) else [*argv, "{}"]
+    texts: list[str] = []
+
+    def mark(match: re.Match[str]) -> str:
+        texts.append(match[0])
+        return make_marker(len(texts) - 1)
+
+    return [re.sub(f"{placeholder.pattern}|{MARKER.pattern}", mark, x) for x in words], texts
+
+
 def _name_column_variables(columns: Mapping[str, str]) -> dict[str, str]:
     """The environment variable of each column. A name shares the variable of its number."""
     numbers = columns.layout.numbers if isinstance(columns, Row) else {}
     return {key: f"ECONODE_COLUMN_{number}" for key, number in numbers.items()}
 
 
-def _precedes_shell_script(before: Sequence[str]) -> bool:
-    """Whether these words end in a shell with only options, one of which is -c."""
-    shells = [index for index, word in enumerate(before) if os.path.basename(word) in _SHELLS]
-    options = " ".join(before[shells[-1] + 1 :]) if shells else ""
-    return _SHELL_OPTIONS.fullmatch(options) is not None
-
-
-def _refer_to_variables(
-    script: str, placeholder: re.Pattern[str], variables: Mapping[str, str]
-) -> str:
-    """Replace a shell script's placeholders with references to environment variables. A shell never
-    runs a variable's value, whatever quotes and dollars it holds."""
-    closers = [""]  # the character that ends each open quote or substitution
-
-    def rewrite(match: re.Match[str]) -> str:
-        token = match[0]
-        closer = closers[-1]
-        if match[1] is not None:
-            reference = f"${{{variables[match[1]]}}}"
-            if closer == '"':
-                return reference
-            if closer == "'":  # close the single quotes, and reopen them afterwards
-                return f"'\"{reference}\"'"
-            return f'"{reference}"'
-        if token == closer or (closer == "'" and token == "\\'"):
-            closers.pop()
-        elif closer != "'" and token in ("$(", "`"):
-            closers.append(")" if token == "$(" else token)
-        elif closer not in ("'", '"') and token in ("'", '"', "("):
-            closers.append(")" if token == "(" else token)
-        return match[0]
-
-    return re.sub(f"{placeholder.pattern}|{_SHELL_SYNTAX}", rewrite, script, flags=re.DOTALL)
+def _make_refusal(limit: Limit, key: str, value: str, variable: str, number: int) -> Problem:
+    if limit.values is limits.NOTHING:
+        detail = f"expected no placeholder {limit.place}, got {{{key}}}, whose value would be code"
+    else:
+        detail = (
+            f"{{{key}}} stands {limit.place}, where a value could change what runs: "
+            f"expected {limit.values.description}, got {value[:80]!r} in input {number}"
+        )
+    remedy = (
+        f"in place of {{{key}}}, let the code read the environment variable {variable}, "
+        "or give it the value as an argument of its own"
+    )
+    return Problem("invalid-request", detail, where=flag("--each"), remedy=remedy)

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from econode.exec.inputs.placeholders import NO_COLUMNS, list_braced_words
-from econode.exec.inputs.tables import COLUMN_NUMBER, Row, parse_table, split_names
+from econode.exec.inputs.tables import COLUMN_NUMBER, Row, fit_locale, parse_table, split_names
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.secret_files import to_utf8
@@ -63,7 +63,7 @@ def read_inputs(source: str, argv: Sequence[str], has_columns: bool = False) -> 
 
 
 def make_inputs(texts: Iterable[str]) -> list[Input]:
-    return [Input(text, NO_COLUMNS) for text in texts]
+    return [Input(fit_locale(text), NO_COLUMNS) for text in texts]
 
 
 def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) -> list[Text]:

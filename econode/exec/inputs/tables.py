@@ -91,7 +91,7 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
     """
     notes: list[str] = []
     names = {key for key in keys if not COLUMN_NUMBER.fullmatch(key)}
-    text = _decode(data, source, notes)
+    text = fit_locale(_decode(data, source, notes))
     if declared := _SEP_LINE.match(text):
         text = text[declared.end() :]  # the line break stays, and with it the line numbers
         delimiter = declared[2]
@@ -99,6 +99,7 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
         delimiter = _choose_delimiter(text, source, names, notes)
     records = _split(text, delimiter, source, notes)
     header, records = _take_header(records, names, notes)
+    _refuse_other_case(header, records, names, source)
     if not records:
         found = "only a header" if header else "none"
         detail = f"expected rows of values in {source}, got {found}"
@@ -116,6 +117,15 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
             numbers.setdefault(name, number)
     layout = Layout(numbers, notes)
     return [Row(record.values[:width], layout) for record in records]
+
+
+def fit_locale(text: str) -> str:
+    """Text that can be a command's argument: if the locale lacks a character, its UTF-8 bytes."""
+    try:
+        os.fsencode(text)
+    except UnicodeEncodeError:
+        return os.fsdecode(text.encode(errors="surrogateescape"))
+    return text
 
 
 def split_names(line: str) -> set[str]:
@@ -308,6 +318,19 @@ def _looks_like_header(records: Sequence[_Record]) -> bool:
         values = [value for value in column if value.lower() not in _MISSING_VALUES]
         has_numeric_column |= bool(values) and all(map(_NUMERIC.fullmatch, values))
     return has_numeric_column
+
+
+def _refuse_other_case(
+    header: Sequence[str], records: Sequence[_Record], names: set[str], source: str
+) -> None:
+    """Raise Problem if a word in braces differs from a column's name only in its capitals."""
+    rows = [header, *(x.values for x in records[: 0 if names & {*header} else _TITLE_ROWS_MAX + 1])]
+    fields = {_clean_name(field).casefold(): _clean_name(field) for row in rows for field in row}
+    for name in sorted(names.difference(header)):
+        if (field := fields.get(name.casefold(), name)) != name:
+            detail = f"expected a column named {name!r} in {source} for {{{name}}}, got {field!r}"
+            remedy = f"write {{{field}}}; if the braces are no placeholder, write {{ {name} }}"
+            raise _invalid(detail, remedy)
 
 
 def _refuse_other_delimiters(text: str, source: str, keys: Collection[str]) -> None:

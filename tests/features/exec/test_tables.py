@@ -133,7 +133,7 @@ def test_the_suffix_tsv_keeps_commas_in_values(read):
         ("a,b\nx,1", "{1}", True, ["as a header: a, b; to run it as an input"]),
         ("a,b\nx,y", "{1}", True, ["not as a header: a,b; if it is a header"]),
         ("seed,b\n1,y", "{b}|{seeds}", True, ["header", "did you mean {seed}?"]),
-        ("name,b\nx,y", "{Name}", True, ["not as a header", "did you mean {name}?"]),
+        ("name,b\nx,y", "{names}", True, ["not as a header", "did you mean {name}?"]),
         ("a;1,5\nb;2,5", "{1}", True, ["header", "sep=,"]),
         ("a,1\nb,c,2", "{1}", True, ["header", "line 2 has 3 columns"]),
         ("a,b\nx,1\nTotal,1", "{a}", True, ["header", "line 3 looks like a total"]),
@@ -156,11 +156,10 @@ def test_a_hostile_value_stays_one_argument_in_a_script(read, tmp_path, word):
 
 
 @pytest.mark.parametrize("script", ["{}", "{1}"])
-def test_a_row_is_never_evaluated(read, tmp_path, script):
+def test_a_row_is_never_evaluated(read, script):
     [(text, columns)] = read("$(echo >x),b", script)
-    argv, variables = fill_placeholders(["sh", "-c", script], text, 1, columns)
-    subprocess.run(argv, env=variables, cwd=tmp_path, capture_output=True)
-    assert not (tmp_path / "x").exists()
+    with pytest.raises(Problem, match="as a command's name"):
+        fill_placeholders(["sh", "-c", script], text, 1, columns)
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "cp1252"])
