@@ -185,3 +185,4 @@ def test_the_next_command_is_for_the_same_home_and_committee():
     )
     whole = render_command("task show", "3f9a", home=Path("/my home"), committee="work")
     assert complete_commands(whole) == whole
+    assert "/my home" not in complete_commands("econode ledger export /a/econode --home /b")

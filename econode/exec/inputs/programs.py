@@ -20,13 +20,15 @@ _SHELL_OPTIONS_WITH_VALUE = ("--rcfile", "--init-file", "--emulate")
 _WRAPPERS = re.compile(
     "env|timeout|nice|nohup|time|stdbuf|ionice|taskset|chrt|setsid|flock|xargs|busybox|toybox"
     "|command|builtin|exec|numactl|prlimit|strace|xvfb-run|mpirun|mpiexec|caffeinate"
+    "|srun|valgrind|gtimeout|chronic"
     "|uv|poetry|pixi|pipenv|conda|mamba|micromamba"
 )
 """Programs that run the rest of their arguments as a command, and pass their variables on."""
 _WRAPPER_ARGUMENT = re.compile(rf"-.*|\w+=.*|run|[0-9.].*|{MARKER.pattern}s?", re.DOTALL)
-_CLEARS_VARIABLES = re.compile(r"-|-[a-z]*i[a-z]*|-c|--ignore-env.*|.*ECONODE_.*")
+_CLEARS_VARIABLES = re.compile(r"\benv( .*)? (-|-[0v]*i\w*|--i\S*) |\bexec -l?c|ECONODE_")
+"""Matches the wrappers of a program that may not get the input's variables."""
 _STRING = re.compile(r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'""", re.DOTALL)
-_SUBSTITUTION = re.compile(r"s([/|#@!%])(?:(?!\1)[^\\\n])*\1(?:(?!\1)[^\\\n])*\1[gIp0-9]*")
+_SUBSTITUTION = re.compile(r"s([/|#@!%:,+=])(?:(?!\1)[^\\\n])*\1(?:(?!\1)[^\\\n])*\1[gIp0-9]*")
 """Matches a program of sed that is one substitution."""
 
 
@@ -110,15 +112,15 @@ def read_command(words: Sequence[str]) -> Reading:
     reading = Reading([], [], [])
     start = find_program(words)
     for index, word in enumerate(words):
-        name, rest = os.path.basename(word), words[index + 1 :]
+        name = os.path.basename(word)
         is_certain = index == start or (index < start and bool(_WRAPPERS.fullmatch(name)))
         if _SHELL.fullmatch(name):
             _read_shell(words, index, is_certain, reading)
         elif language := _find_language(name):
-            rest = words[index + 1 : start] if index < start and is_certain else rest
+            rest = words[index + 1 : start] if index < start and is_certain else words[index + 1 :]
             _read_interpreter(name, language, rest, is_certain, reading)
         elif index == start and (UNKNOWN in name or MARKER.fullmatch(name)):
-            for code in _split_arguments(_ANY_INTERPRETER, rest).code:
+            for code in _split_arguments(_ANY_INTERPRETER, words[index + 1 :]).code:
                 reading.limits.extend(limit_code(code, "line", "in an interpreter's code"))
     return reading
 
@@ -143,6 +145,8 @@ def limit_code(code: str, kind: str, place: str) -> list[Limit]:
     escapes and the characters that end a statement.
     """
     strings = [match.span() for match in _STRING.finditer(code)]
+    for line in re.finditer(".+", code):  # an apostrophe in a comment misleads the first search
+        strings += [match.span() for match in _STRING.finditer(code, *line.span())]
     found = []
     for match in MARKER.finditer(code):
         before, after = code[: match.start()], code[match.end() :]
@@ -168,9 +172,8 @@ def limit_line(line: str, place: str) -> list[Limit]:
 
 def _choose_for_sed(code: str) -> Values:
     if match := _SUBSTITUTION.fullmatch(code):
-        is_slash = match[1] == "/"
-        pattern = f"(?!.*/){limits.PHRASE.pattern}" if is_slash else limits.PHRASE.pattern
-        return Values(pattern, limits.PHRASE.description + " without a slash" * is_slash)
+        pattern = f"(?!.*{re.escape(match[1])}){limits.PHRASE.pattern}"
+        return Values(pattern, f"{limits.PHRASE.description} without {match[1]}")
     has_slashes = re.search(r"(?:^|[\s;{,!0-9$])[sy]?/", code)
     return limits.SLASHLESS if has_slashes else limits.PLAIN
 
@@ -200,7 +203,7 @@ def _read_shell(words: Sequence[str], start: int, is_certain: bool, reading: Rea
         reading.limits.extend(limit_all(option, values, place))
     operand = words[index] if index < len(words) else ""
     if "c" in letters and operand:
-        is_cleared = any(map(_CLEARS_VARIABLES.fullmatch, words[:start]))
+        is_cleared = _CLEARS_VARIABLES.search(" ".join(words[: start + 1]))
         reading.scripts.append(Script(index, shell, is_certain and not is_cleared))
     elif is_certain and ("s" in letters or operand in ("", "/dev/stdin")):
         reading.stdin_kinds.append("line")
@@ -220,11 +223,12 @@ def _read_interpreter(
             reading.limits.extend(limit_code(code, language.kind, place))
         elif language.operand == "file":
             reading.limits.extend(limit_all(code, limits.PLAIN, place))
-    if not is_certain or _WRAPPERS.fullmatch(name):
+    if not is_certain:
         return
-    for match in filter(None, map(MARKER.match, arguments.operands)):
+    operands = [] if language.operand == "data" else arguments.operands
+    for match in filter(None, map(MARKER.match, operands)):
         reading.limits.append(Limit(int(match[1]), limits.OPERAND, f"among the options of {name}"))
-    if arguments.reads_stdin:
+    if arguments.reads_stdin and language.operand != "code" and not _WRAPPERS.fullmatch(name):
         reading.stdin_kinds.append(language.kind)
 
 
@@ -251,7 +255,7 @@ def _split_arguments(language: _Language, words: Sequence[str]) -> _Arguments:
             is_long = word.startswith("--") and "=" not in word and language.operand == "file"
             if is_long and rest and re.fullmatch(r"\w+", rest[0]) and not MARKER.match(rest[0]):
                 del rest[0]  # the value of an unknown option, as in `--threads 4`
-        else:
+        elif word:
             operands.append(word)
             if language.operand == "file":
                 has_file |= word not in ("-", "/dev/stdin")

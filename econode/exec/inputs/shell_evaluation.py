@@ -22,7 +22,7 @@ _NUMERIC_COMMANDS = ("let", "integer", "shift", "exit", "return")
 _NAMING_COMMANDS = ("read", "mapfile", "readarray", "getopts", "wait", "compgen", "complete")
 _NUMERIC_VARIABLES = ("RANDOM", "SRANDOM", "SECONDS", "OPTIND", "HISTCMD")
 _CODE_VARIABLES = ("PS4", "ENV", "BASH_ENV", "PROMPT_COMMAND")
-_JOINED = ("pipeline", "redirected_statement", "heredoc_redirect")
+_JOINED = ("pipeline", "redirected_statement", "heredoc_redirect", "subshell")
 _SLICE = re.compile(r"\$\{[\w@*]+(?:\[[^\]]*\])?:(?![-+=?])")
 _REFERENCE = re.compile(r"\$\{?!?([A-Za-z_]\w*|[0-9@*])")
 _NAME = re.compile(r"(?<![\w#])(?<!#\{)[A-Za-z_]\w*|(?<=[${])[0-9@*]")
@@ -81,6 +81,8 @@ class _Finder:
         elif node.type == "file_redirect" and re.match(r"[0-9]*[<>]&", text):
             self._note(self._syntax.get_text(node.named_children[-1]), limits.PLAIN, "behind `>&`")
         elif node.type == "heredoc_body":
+            for line in re.findall(r"(?:\$\(|`).*(?:\beval | -[ce] ).*", text):
+                self._note_variables(line, limits.PLAIN, "as code")
             for expression in re.findall(r"\$(?:\(\(|\[|\{\w+[\[:]).*", text):
                 self._evaluated += [(x, limits.INERT, _ARITHMETIC) for x in _list_names(expression)]
 
@@ -94,7 +96,7 @@ class _Finder:
             seen.add(entry)
             sources = self._assigned.get("@" if _FILLED_BY_SHELL.fullmatch(name) else name, [])
             for source in sources:
-                is_copy = re.fullmatch(r"""["']?\$?\w+["']?""", source)
+                is_copy = len(sources) == 1 and re.fullmatch(r"""["']?\$?\w+["']?""", source)
                 narrowed = limits.INERT if values is limits.DIGITS and not is_copy else values
                 self.limits += limit_all(source, narrowed, f"in a variable that is used {place}")
                 self._evaluated += [(x, narrowed, place) for x in _REFERENCE.findall(source)]
@@ -168,8 +170,7 @@ class _Finder:
 
     def _inspect_command(self, node: Node) -> None:
         parts = [*node.children_by_field_name("name"), *node.children_by_field_name("argument")]
-        statement = node.parent
-        if statement is not None and statement.type == "redirected_statement":
+        if statement := _find_redirection(node):
             for redirect in statement.children_by_field_name("redirect"):  # as in `a >b c`
                 parts += redirect.children_by_field_name("destination")[1:]
                 parts += redirect.children_by_field_name("argument")
@@ -177,8 +178,9 @@ class _Finder:
         if not words:
             return
         self._assigned.setdefault("@", []).extend(self._list_parameters(words))
-        if "/" not in words[0]:
-            self.limits += limit_all(words[0], limits.PLAIN, "as a command's name")
+        name = words[words[0] in ("command", "builtin") and len(words) > 1]
+        if not re.match(r"[^\0]*/|\0\$\{?\w+\}?/", name):  # a path is never a builtin
+            self._note(name, limits.PLAIN, "as a command's name")
         start = programs.find_program(words)
         if start < len(words):
             self._inspect_builtin(words[start], words[start + 1 :], parts[start + 1 :])
@@ -206,7 +208,7 @@ class _Finder:
             probe = [words[0], *(reference.sub(marker, MARKER.sub("x", x)) for x in words[1:])]
             reading = programs.read_command(probe)
             is_in_script = any(marker in probe[script.position] for script in reading.scripts)
-            if is_in_script or any("the code of" in limit.place for limit in reading.limits):
+            if is_in_script or reading.limits:
                 self._evaluated.append((name, limits.PLAIN, "as code"))
 
     def _inspect_builtin(self, name: str, words: Sequence[str], parts: Sequence[Node]) -> None:
@@ -223,34 +225,47 @@ class _Finder:
             self._note(line, limits.PLAIN, _AS_NAME)
             for variable in ("@", *words):  # its input may come from anywhere in the script
                 self._assigned.setdefault(variable, []).append(self._syntax.text)
-        elif name == "printf" and words:
-            if words[0] == "-v" and len(words) > 2:
-                self._note(words[1], limits.PLAIN, _AS_NAME)
-                self._assigned.setdefault(words[1], []).append(line)
-                words = words[2:]
-            self.limits += limit_all(words[0], limits.FORMAT, "in the format of `printf`")
-        if name in (".", "source", "sh", "bash") and parts[:1] and parts[0].children:
-            if parts[0].type == "process_substitution":
-                self._note(words[0], limits.PLAIN, "in code that a shell reads")
+        elif name == "printf":
+            self._inspect_printf(list(words))
+        elif name in (".", "source", "sh", "bash") and line.startswith(f"{programs.UNKNOWN}<("):
+            self._note(words[0], limits.PLAIN, "in code that a shell reads")
+
+    def _inspect_printf(self, words: list[str]) -> None:
+        if words and words[0].startswith("-v"):
+            variable = words.pop(0)[2:] or (words.pop(0) if words else "")
+            self._note(variable, limits.PLAIN, _AS_NAME)
+            self._assigned.setdefault(variable, []).append(" ".join(words))
+        template = "".join(words[1:2] if words[:1] == ["--"] else words[:1])
+        self.limits += limit_all(template, limits.FORMAT, "in the format of `printf`")
 
     def _inspect_stdin(self, command: Node, kind: str) -> None:
         """Limit what a pipe, a here-document or a here-string gives to an interpreter as code."""
         place = "in code that an interpreter reads"
         top = command
-        while top.parent is not None and top.parent.type in _JOINED:
+        while top.parent is not None and (top.parent.type in _JOINED or _find_redirection(top)):
             top = top.parent
         for node in self._syntax.walk(top):
             text = self._syntax.get_text(node)
-            is_earlier = node.type == "command" and node.end_byte <= command.start_byte
             if node.type == "heredoc_body":
                 self.limits += programs.limit_code(text, kind, place)
                 self._note_variables(text, limits.PLAIN, "as code")
-            elif node.type == "herestring_redirect" or (is_earlier and _prints_arguments(text)):
+            elif node.type == "herestring_redirect":
                 self._note(text, limits.PLAIN, place)
+            elif node.type == "pipeline" and node.end_byte >= command.end_byte:
+                earlier = self._syntax.text[node.start_byte : command.start_byte]
+                if re.search(r"\b(echo|printf|yes)\b", earlier):
+                    self._note(earlier, limits.PLAIN, place)
 
 
-def _prints_arguments(command: str) -> bool:
-    return re.match(r"(\S*/)?(echo|printf|yes)\b", command) is not None
+def _find_redirection(node: Node) -> Node | None:
+    """The statement with a command's redirections. In `a && b >c`, the tree gives them the list."""
+    while (parent := node.parent) is not None:
+        if parent.type == "redirected_statement":
+            return parent
+        if parent.type not in ("list", "pipeline", "negated_command") or node.next_named_sibling:
+            break
+        node = parent
+    return None
 
 
 def _list_names(arithmetic: str) -> list[str]:

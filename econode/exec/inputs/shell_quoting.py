@@ -51,7 +51,7 @@ def rewrite_script(text: str, shell: str, gets_variables: bool) -> Rewriting:
         writer.visit(syntax.root, _QUOTED)
     else:
         writer.fill_text(0, len(text), "in the script of a shell that may not get the variables")
-    return Rewriting(writer.edit_text(), writer.references, [*writer.limits, *evaluated])
+    return Rewriting(writer.edit_text(), writer.references, [*evaluated, *writer.limits])
 
 
 class _Writer:

@@ -148,9 +148,9 @@ class Syntax:
                 return False
             if node.type in _LINES and "\n" in gap.replace("\\\n", ""):
                 return False
-            if node.type == "command" and not gap and node.start_byte < end < node.end_byte:
-                if self.text[start] not in "<>&" and self.text[end - 1] != "$":
-                    return False  # one word was read as two
+            touches = node.type == "command" and not gap and node.start_byte < end < node.end_byte
+            if touches and self.text[start] not in "<>&" and self.text[end - 1] != "$":
+                return False  # one word was read as two
         return True
 
 

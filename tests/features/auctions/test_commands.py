@@ -88,7 +88,7 @@ def test_bundles(running):
         [*SELL, "--lot", "a", "--buy"],
         ["auction", "open", "vickrey", "--lot", "a"],
         ["auction", "open", "swiss", "--sell", "--lot", "a"],
-        [*SELL, "--lot", "a", "--cap", "-1"],
+        ["auction", "open", "vickrey", "--sell", "--lot", "a", "--cap", "-1"],
         [*SELL, "--lot", "a", "--bid-for", "0s"],
         ["auction", "bid", "abcd"],
         ["auction", "bid", "abcd", "--price", "-1"],

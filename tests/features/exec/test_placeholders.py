@@ -56,6 +56,8 @@ PORTABLE = [
     SHOW + "a \\\n  --in={} 'é{}' \"a\n{}\" 2>&1",
     "awk 'BEGIN { printf \"%s\", ARGV[1] }' {}",
     "sh -c 'printf %s \"$1\"' sh {}",
+    SHOW + '{} a\\ {} "$ {}" && sh <<END\necho\nEND',
+    'd=/usr; "$d"/bin/printf %s {} | cat',
 ]
 BASH = [
     SHOW + "$'a\\'\\t{}\\n' {}",
@@ -87,7 +89,11 @@ def test_an_ordinary_script_gets_any_value(tmp_path, shell, script):
             "/bin/sh -uc",
         ),
         *("bash --norc -O extglob -co pipefail", "bash --rcfile a -c", "bash +c", "busybox sh -c"),
-        *("env -u B A=1 timeout -s KILL 50 nice -n 1 sh -c", "flock lock sh -c"),
+        *(
+            "env -u B A=1 timeout -s KILL 50 nice -n 1 sh -c",
+            "flock lock sh -c",
+            "ionice -c 3 sh -c",
+        ),
     ],
 )
 def test_the_script_is_found_behind_options_and_wrappers(tmp_path, start):
@@ -98,6 +104,9 @@ def test_the_script_is_found_behind_options_and_wrappers(tmp_path, start):
 
 
 EVALUATING = [
+    *("cd . && sh <<E\necho {}\nE", "cd . && sh >&1 -c 'echo {}'", "cat <<E | sh\necho {}\nE"),
+    *("cd . && echo echo {} | (sh) 2>&1", "x={}; $x || echo y", "command {} || echo y"),
+    *("x={}; cat <<E\n$(eval echo $x)\nE", "printf -va{} x; echo y", "printf -- '{}\\n'"),
     *("echo $(({} + 1))", "echo $[{}]", "(({} > 1)) && echo y", "let x={}; echo $x"),
     *("[[ {} -eq 2 ]] && echo y", "[[ a && 1 -lt '{}' ]] && echo y", "x=abcd; echo ${x:{}:1}"),
     *("a=(a b c); echo ${a[{}]}", "a[{}]=1; echo ${!a[@]}", "a=([{}]=1); echo ${!a[@]}"),
@@ -162,6 +171,10 @@ def test_code_takes_only_plain_values(tmp_path, argv):
         ("bash -c 'echo $(({}))'", "10", "010"),
         ("bash -c 'echo $((10#{}))'", "010", "x"),
         ("bash -c 'n=$(wc -l <{}); echo $((n))'", "my file", "a[$(b)]"),
+        ("bash -c 'n={}; n=${n%.txt}; echo $((n))'", "12.txt", "a[$(b)]"),
+        ("bash -c 'f() { echo $(($1)) \"$2\"; }; f 1 {}'", "my file", "a[$(b)]"),
+        ("python -c \"# don't\nopen('{}')\"", "data/a.csv", "'"),
+        ("env {} a", "A=b c", "-Stouch b"),
         ("sh -c '{} a'", "gzip", "eval"),
         ("sh -c 'cat <<END\n`a`\n{}\nEND'", "b", "END"),
     ],
