@@ -24,8 +24,8 @@ _NUMERIC_VARIABLES = ("RANDOM", "SRANDOM", "SECONDS", "OPTIND", "HISTCMD")
 _CODE_VARIABLES = ("PS4", "ENV", "BASH_ENV", "PROMPT_COMMAND")
 _JOINED = ("pipeline", "redirected_statement", "heredoc_redirect", "subshell")
 _SLICE = re.compile(r"\$\{[\w@*]+(?:\[[^\]]*\])?:(?![-+=?])")
-_REFERENCE = re.compile(r"\$\{?!?([A-Za-z_]\w*|[0-9@*])")
-_NAME = re.compile(r"(?<![\w#])(?<!#\{)[A-Za-z_]\w*|(?<=[${])[0-9@*]")
+_REFERENCE = re.compile(r"\$\{?!?([A-Za-z_]\w*|[0-9@*])", re.ASCII)
+_NAME = re.compile(r"(?<![\w#])(?<!#\{)[A-Za-z_]\w*|(?<=[${])[0-9@*]", re.ASCII)
 _FILLED_BY_SHELL = re.compile(r"[0-9@*_]|REPLY|OPTARG|MAPFILE|BASH_REMATCH")
 
 
@@ -79,12 +79,10 @@ class _Finder:
         elif node.type == "expansion" and re.match(r"\$\{!|.*@P\}", text):
             self._note(text, limits.INERT, _AS_NAME)
         elif node.type == "file_redirect" and re.match(r"[0-9]*[<>]&", text):
-            self._note(self._syntax.get_text(node.named_children[-1]), limits.PLAIN, "behind `>&`")
+            for target in node.children_by_field_name("destination")[:1]:  # bash expands it twice
+                self._note(self._syntax.get_text(target), limits.PLAIN, "behind `>&`")
         elif node.type == "heredoc_body":
-            for line in re.findall(r"(?:\$\(|`).*(?:\beval | -[ce] ).*", text):
-                self._note_variables(line, limits.PLAIN, "as code")
-            for expression in re.findall(r"\$(?:\(\(|\[|\{\w+[\[:]).*", text):
-                self._evaluated += [(x, limits.INERT, _ARITHMETIC) for x in _list_names(expression)]
+            self._inspect_body(text)
 
     def follow_variables(self) -> None:
         """Limit the markers whose values may reach an evaluated variable."""
@@ -129,6 +127,15 @@ class _Finder:
             indirect = limits.INERT if is_name else limits.DIGITS
             self._evaluated += [(name, indirect, _ARITHMETIC) for name in _list_names(text)]
 
+    def _inspect_body(self, body: str) -> None:
+        """Note the variables in a here-document's substitutions, which the tree does not show."""
+        for expression in re.findall(r"\$(?:\(\(|\[|\{\w+[\[:]).*", body):
+            self._evaluated += [(x, limits.INERT, _ARITHMETIC) for x in _list_names(expression)]
+        for command in re.findall(r"\$\((?!\()[^)]*|`[^`]*`", body):
+            runs_code = re.search(r"eval| -[ce] ", command)
+            rest = command if runs_code else re.sub(r' "\$\{?\w+\}?"', "", command)
+            self._note_variables(rest, limits.PLAIN, "in a here-document's substitution")
+
     def _inspect_assignment(self, node: Node) -> None:
         target = node.child_by_field_name("name") or node.child_by_field_name("variable")
         name = self._syntax.get_text(target).partition("[")[0] if target else ""
@@ -144,7 +151,7 @@ class _Finder:
         words = [self._syntax.get_text(child) for child in node.named_children]
         options = "".join(word for word in words if word.startswith("-"))
         for child, word in zip(node.named_children, words, strict=True):
-            name, _, value = word.partition("=")
+            name, _, value = word.replace("\\", "").partition("=")
             if "i" in options or "n" in options:
                 values = limits.DIGITS if "i" in options else limits.INERT
                 self._evaluated.append((name, values, _ARITHMETIC))
@@ -181,9 +188,11 @@ class _Finder:
         name = words[words[0] in ("command", "builtin") and len(words) > 1]
         if not re.match(r"[^\0]*/|\0\$\{?\w+\}?/", name):  # a path is never a builtin
             self._note(name, limits.PLAIN, "as a command's name")
-        start = programs.find_program(words)
+        is_prefix = words[0].startswith(programs.UNKNOWN) and words[1:2] == ["eval"]
+        start = 1 if is_prefix else programs.find_program(words)
         if start < len(words):
-            self._inspect_builtin(words[start], words[start + 1 :], parts[start + 1 :])
+            builtin = words[start].partition(programs.UNKNOWN)[0]  # a variable may be empty
+            self._inspect_builtin(builtin, words[start + 1 :], parts[start + 1 :])
         reading = programs.read_command(words)
         self.limits += reading.limits
         self._inspect_variables_in_code(words)
@@ -201,10 +210,10 @@ class _Finder:
 
     def _inspect_variables_in_code(self, words: Sequence[str]) -> None:
         """Find the variables that the shell expands into another interpreter's code."""
-        expansion = re.compile(programs.UNKNOWN + _REFERENCE.pattern)
+        expansion = re.compile(programs.UNKNOWN + _REFERENCE.pattern, re.ASCII)
         for name in {name for word in words[1:] for name in expansion.findall(word)}:
             marker = f" {make_marker(0)} "
-            reference = re.compile(rf"{programs.UNKNOWN}\$\{{?{re.escape(name)}(?!\w)\}}?")
+            reference = re.compile(rf"{programs.UNKNOWN}\$\{{?{re.escape(name)}(?a:\b|(?<=\W))\}}?")
             probe = [words[0], *(reference.sub(marker, MARKER.sub("x", x)) for x in words[1:])]
             reading = programs.read_command(probe)
             is_in_script = any(marker in probe[script.position] for script in reading.scripts)
@@ -223,6 +232,8 @@ class _Finder:
             self._inspect_test_words(words)
         elif name in (*_NAMING_COMMANDS, "declare", "typeset", "local", "export", "unset"):
             self._note(line, limits.PLAIN, _AS_NAME)
+            if "-i" in words:
+                self._evaluated += [(x, limits.INERT, _ARITHMETIC) for x in _list_names(line)]
             for variable in ("@", *words):  # its input may come from anywhere in the script
                 self._assigned.setdefault(variable, []).append(self._syntax.text)
         elif name == "printf":

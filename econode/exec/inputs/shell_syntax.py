@@ -6,6 +6,7 @@ and each gap between tokens, must have a form that leaves no doubt.
 
 import re
 from collections.abc import Iterator
+from itertools import pairwise
 from typing import NamedTuple
 
 import tree_sitter_bash
@@ -80,12 +81,12 @@ class Syntax:
         if node.type in ("concatenation", "command_name"):
             return "".join(map(self.read_word, node.children))
         if node.type == "string":
-            parts = map(self.read_word, node.children[1:-1])
-            return "".join(parts) if "\n" not in text else _unescape(text[1:-1])
+            return "".join(
+                self.text[before.end_byte : part.start_byte] + self._read_part(part)
+                for before, part in pairwise(node.children)
+            )
         if node.type in ("raw_string", "ansi_c_string"):
             return text[text.index("'") + 1 : -1]
-        if node.type == "string_content":
-            return _unescape(text)
         return UNKNOWN + text if node.children else re.sub(r"\\(.)", r"\1", text)
 
     def read_here_document(self, redirect: Node) -> HereDocument | None:
@@ -108,6 +109,16 @@ class Syntax:
             return None
         span = (start.start_byte, start.end_byte)
         return HereDocument(delimiter, span, (first, last.start()), is_quoted)
+
+    def _read_part(self, node: Node) -> str:
+        """A part of a string. The grammar counts some spaces to the part that follows them."""
+        text = self.get_text(node)
+        if node.type == '"':
+            return text[:-1]
+        if not node.children:
+            return re.sub(r'\\([$`"\\])', r"\1", text)
+        expansion = text.lstrip()
+        return text.removesuffix(expansion) + UNKNOWN + expansion
 
     def _is_sound(self, node: Node, depth: int) -> bool:
         if node.type == "heredoc_body" or (node.type == "program" and not node.children):
@@ -149,7 +160,7 @@ class Syntax:
             if node.type in _LINES and "\n" in gap.replace("\\\n", ""):
                 return False
             touches = node.type == "command" and not gap and node.start_byte < end < node.end_byte
-            if touches and self.text[start] not in "<>&" and self.text[end - 1] != "$":
+            if touches and self.text[start] not in "<>&":
                 return False  # one word was read as two
         return True
 
@@ -159,8 +170,3 @@ def _mask(text: str) -> str:
     literals = {"\\ ": "..", "\\\\": "..", "$": "."}
     text = re.sub(r"\\.|\$\$|\$(?=\s)", lambda match: literals.get(match[0], match[0]), text)
     return re.sub(r"[^\0-\x7f]", "_", text)
-
-
-def _unescape(text: str) -> str:
-    """The text between double quotes, without the backslashes that a shell removes."""
-    return re.sub(r'\\([$`"\\])', r"\1", text)

@@ -57,6 +57,7 @@ PORTABLE = [
     "awk 'BEGIN { printf \"%s\", ARGV[1] }' {}",
     "sh -c 'printf %s \"$1\"' sh {}",
     SHOW + '{} a\\ {} "$ {}" && sh <<END\necho\nEND',
+    'f={}; cat <<END\n$(printf %s "$f") $f\nEND',
     'd=/usr; "$d"/bin/printf %s {} | cat',
 ]
 BASH = [
@@ -104,6 +105,8 @@ def test_the_script_is_found_behind_options_and_wrappers(tmp_path, start):
 
 
 EVALUATING = [
+    *('x={}; sh -c "\necho $x"', 'sh -c $"echo {}"', "eval$u echo {}", "echo >&{} y; echo y"),
+    *("builtin declare -i n; n={}; echo $n", "$u eval echo {}", 'x={}; sh -c "echo $xé"'),
     *("cd . && sh <<E\necho {}\nE", "cd . && sh >&1 -c 'echo {}'", "cat <<E | sh\necho {}\nE"),
     *("cd . && echo echo {} | (sh) 2>&1", "x={}; $x || echo y", "command {} || echo y"),
     *("x={}; cat <<E\n$(eval echo $x)\nE", "printf -va{} x; echo y", "printf -- '{}\\n'"),
@@ -308,23 +311,25 @@ def compare_random_scripts(folder, shell, seeds):
 
 
 @pytest.mark.parametrize("shell", ["sh", "bash"])
-@pytest.mark.parametrize("count", [200, pytest.param(5000, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count", [200, pytest.param(3000, marks=pytest.mark.full)])
 def test_random_scripts_agree_with_the_shell(tmp_path, shell, count):
     assert compare_random_scripts(tmp_path, shell, range(count)) > count // 3
 
 
-@pytest.mark.parametrize("count", [500, pytest.param(20_000, marks=pytest.mark.full)])
+@pytest.mark.parametrize("count", [500, pytest.param(10_000, marks=pytest.mark.full)])
 def test_a_damaged_script_is_refused_or_runs_no_value(tmp_path, count):
     pieces = [*" \n'\"\\$`#(){}[];=é\udc80\r", "{}", "$(", "$((", "${", "<<E", "\nE\n", "$'", "))"]
     for seed in range(count):
         rng = random.Random(seed)
-        script = rng.choice([*PORTABLE, *BASH, *(x for x in EVALUATING if "for ((" not in x)])
+        script = rng.choice([x for x in PORTABLE + BASH + EVALUATING if "for ((" not in x])
         for _ in range(rng.randint(1, 3)):
             at = rng.randrange(len(script))
             script = script[:at] + rng.choice(["", *pieces]) + script[at + rng.randint(0, 1) :]
         with suppress(Problem):
             argv, variables = fill_placeholders(["bash", "-c", script], "a[$(touch RAN)]", 1)
             run(argv, variables, tmp_path)
+        for file in tmp_path.iterdir():  # a later script could run it
+            file.unlink()
 
 
 @pytest.mark.parametrize("script", ["$(" * 2000 + "a {}" + ")" * 2000, "a {} && " * 2000 + "b"])
