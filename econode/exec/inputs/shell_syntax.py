@@ -34,6 +34,7 @@ _TOKENS = {
 }
 _GAP = re.compile(r"(?:[ \t\n]|(?<=[ \t\n])\\\n|\\\n(?=[ \t]))*")
 _WORDS = ("concatenation", "simple_expansion", "variable_assignment", "command_name")
+_WORD_LISTS = ("command", "declaration_command", "unset_command", "array")
 _LINES = ("command", "declaration_command", "unset_command", "file_redirect", "test_command")
 
 
@@ -159,8 +160,8 @@ class Syntax:
                 return False
             if node.type in _LINES and "\n" in gap.replace("\\\n", ""):
                 return False
-            touches = node.type == "command" and not gap and node.start_byte < end < node.end_byte
-            if touches and self.text[start] not in "<>&":
+            touches = node.type in _WORD_LISTS and not gap and node.start_byte < end < node.end_byte
+            if touches and self.text[start] not in "<>&)" and self.text[end - 1] != "(":
                 return False  # one word was read as two
         return True
 
