@@ -15,6 +15,7 @@ from devnet.cli import render_examples
 from node import cli
 from node.commands.copying import complete_commands
 from node.text.shell import quote, remember_command, render_command, repeat_command
+from tests.cli.people import run_forked
 from tests.docs.wire import MANUAL
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -131,7 +132,7 @@ def test_what_the_devnet_prints_at_its_end_works_when_pasted(running, tmp_path):
         words = shlex.split(line)[1:]
         if words[0] == "ledger":
             continue  # a fake node has none
-        done = running.run(*["upper" if word == "file-stats" else word for word in words])
+        done = run_forked(*["upper" if word == "file-stats" else word for word in words])
         assert done.code == 0, done.err
 
 
