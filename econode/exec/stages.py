@@ -53,7 +53,8 @@ def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMach
     total = None if given is None else len(given)
     with closing(OpenJob(options, link, consent, total)) as job, _open_stages(job) as stages:
         with job.fail_on_error():
-            sweep = Sweep(job, given)
+            image = stages[0].image
+            sweep = Sweep(job, given, image.read_entry_point() if image else ())
         with closing(sweep):
             if options.is_detached:
                 with job.fail_on_error():

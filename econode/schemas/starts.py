@@ -28,6 +28,7 @@ class InputSource(Answer, frozen=True, forbid_unknown_fields=True):
     has_columns: bool
     table: bytes | None = None
     matches: tuple[tuple[bytes, bool], ...] = ()
+    entry_point: tuple[str, ...] = ()
 
 
 class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -121,9 +121,10 @@ class Placement:
         is_bad = array.is_suspect or self.is_failing(array)
         return array.takes_more and not is_bad and self._views[array].has_files is not False
 
-    def _can_take(self, array: Array) -> bool:
+    def _can_take(self, array: Array, despite: Pause | None = None) -> bool:
         view = self._views[array]
-        return array.takes_more and view.is_reachable and bool(view.has_files) and not view.pause
+        is_ready = view.is_reachable and bool(view.has_files) and view.pause in (None, despite)
+        return array.takes_more and is_ready
 
     def _list_heirs(self, source: Array) -> list[Array]:
         others = (array for array in self._sweep.arrays if array is not source)
@@ -238,7 +239,9 @@ class Placement:
     def _list_takers(self, index: int) -> list[Array]:
         """The places for an input: the sound ones, or all if it has no sound one left."""
         allowed = [x for x in self._sweep.arrays if x.takes_more and self._sweep.may_run(index, x)]
-        takers = filter(self._can_take, list(filter(self._is_sound, allowed)) or allowed)
+        sound = list(filter(self._is_sound, allowed)) or allowed
+        # A follower must have its inputs before it gets its files.
+        takers = (array for array in sound if self._can_take(array, despite=Pause.FOLLOWS))
         return [array for array in takers if not self._is_passed_over(array, index)]
 
     def _deal_at_once(self) -> None:

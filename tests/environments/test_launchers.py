@@ -134,7 +134,7 @@ def test_only_the_manifests_variables_go_and_no_secret(tmp_path, monkeypatch):
     said = []
     argv, _ = resolve(["pixi", "run", "sh", "-c", "echo $SEED$API_TOKEN$CC"], said.append)
     assert subprocess.check_output(argv, env={}) == b"7 $x\n"
-    assert "--env API_TOKEN" in said[0]
+    assert "--env API_TOKEN" in str(said[0])
 
 
 def test_a_launcher_that_fails_at_home_is_named():

@@ -62,12 +62,19 @@ class JobImage:
         words = _anchor(image.settings.entrypoint or [], image) if typed is None else [typed]
         return [] if words == [""] else words
 
+    def _open_any(self) -> OpenImage:
+        try:
+            return self.open(MACHINE)  # most sellers need this one, so it is read only once
+        except Problem:
+            return self.open("")
+
+    def read_entry_point(self) -> list[str]:
+        """The words that will stand before the command."""
+        return self.find_entry_point(self._open_any()) if self._options.uses_entry_point else []
+
     def add_own_command(self) -> Options:
         """The options with the image's own command, for a user who has typed none."""
-        try:
-            image = self.open(MACHINE)  # most sellers need this one, so it is read only once
-        except Problem:
-            image = self.open("")
+        image = self._open_any()
         argv = self.find_entry_point(image)
         if self._options.entry_point is None:  # with Docker, too, the option drops CMD
             argv = _anchor([*argv, *(image.settings.cmd or ())], image)

@@ -34,7 +34,7 @@ def may_inherit(options: Options, scope: Scope) -> bool:
     return isinstance(each, str) and each != "-" and find_start(each, scope) is not None
 
 
-def describe_source(options: Options, scope: Scope) -> InputSource:
+def describe_source(options: Options, scope: Scope, entry_point: Sequence[str]) -> InputSource:
     """The source, without the files that it finds in the project."""
     assert isinstance(options.each, str)
     return InputSource(
@@ -44,6 +44,7 @@ def describe_source(options: Options, scope: Scope) -> InputSource:
         tuple(map(os.fsencode, options.argv)),
         tuple(map(os.fsencode, options.variables)),
         options.has_columns,
+        entry_point=tuple(entry_point),
     )
 
 
@@ -82,7 +83,8 @@ def list_commands(
     typed = set(map(os.fsdecode, source.typed_variables))
     commands = []
     for number, (text, columns) in enumerate(inputs, 1):
-        words, variables = encode_command(*fill_placeholders(argv, text, number, columns), typed)
+        filled = fill_placeholders(argv, text, number, columns, source.entry_point)
+        words, variables = encode_command(*filled, typed)
         commands.append(
             SweepInput(words, tuple(variables.items()), b"", "", True, os.fsencode(text))
         )

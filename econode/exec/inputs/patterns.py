@@ -22,13 +22,16 @@ def list_matches(pattern: str, scope: Scope, kinds: Mapping[bytes, Kind]) -> lis
         return []
     typed, wildcards = _split(pattern)
     wants_folder = pattern.endswith("/")
+    for_files = [*wildcards, "*"] if wildcards[-1:] == ["**"] else wildcards
     prefix = start + b"/" if start else b""
     matches = []
     for path, kind in kinds.items():
         if not (path == start or path.startswith(prefix)):
             continue
         names = os.fsdecode(path[len(prefix) :]).split("/") if path != start else []
-        if _matches(wildcards, names) and (kind is Kind.FOLDER or not wants_folder):
+        is_folder = kind is Kind.FOLDER
+        parts = wildcards if is_folder else for_files
+        if _matches(parts, names) and (is_folder or not wants_folder):
             text = os.path.join(
                 typed, *names, *[""] * (wants_folder or bool(wildcards and not names))
             )

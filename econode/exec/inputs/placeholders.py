@@ -39,10 +39,15 @@ class _Template(NamedTuple):
 
 
 def fill_placeholders(
-    argv: Sequence[str], text: str, number: int, columns: Mapping[str, str] = NO_COLUMNS
+    argv: Sequence[str],
+    text: str,
+    number: int,
+    columns: Mapping[str, str] = NO_COLUMNS,
+    entry_point: Sequence[str] = (),
 ) -> tuple[list[str], dict[str, str]]:
     """The command for one input, and its variables. Without placeholders, the input is appended.
 
+    The seller puts an image's `entry_point` before it.
     Raises Problem if a value could run as code, or change on its way.
     """
     name = os.path.basename(text.rstrip("/"))
@@ -57,7 +62,8 @@ def fill_placeholders(
     }
     variables = {**_name_column_variables(columns), **_VARIABLES}
     used = tuple(key for key in list_braced_words(argv) if key in columns)
-    template = _analyse(tuple(argv), used, has_columns=bool(columns))
+    lead = programs.find_open_interpreter(entry_point)
+    template = _analyse((*lead, *argv), used, has_columns=bool(columns))
     for limit in template.limits:
         key = template.placeholders[limit.number][1:-1]
         if not limit.values.allows(values[key]):
@@ -70,7 +76,7 @@ def fill_placeholders(
             return values[placeholder[1:-1]]
         return reference % variables[placeholder[1:-1]] if reference else placeholder
 
-    filled = [MARKER.sub(fill, word) for word in template.words]
+    filled = [MARKER.sub(fill, word) for word in template.words[len(lead) :]]
     return filled, {variables[key]: value for key, value in values.items()}
 
 

@@ -138,6 +138,17 @@ def find_program(words: Sequence[str]) -> int:
     return len(words)
 
 
+def find_open_interpreter(entry_point: Sequence[str]) -> Sequence[str]:
+    """The end of an image's entry point, if it may take the command's words as code."""
+    for index, word in enumerate(entry_point):
+        name, rest = os.path.basename(word), entry_point[index + 1 :]
+        if _SHELL.fullmatch(name) or _find_language(name):
+            pairs = zip(rest, (word, *rest), strict=False)
+            if all(x.startswith(("-", "+")) or re.fullmatch("[-+].*[oO]", y) for x, y in pairs):
+                return entry_point[index:]
+    return ()
+
+
 def limit_code(code: str, kind: str, place: str) -> list[Limit]:
     """The limits of the markers in code whose grammar we do not know.
 

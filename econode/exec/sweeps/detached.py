@@ -146,7 +146,9 @@ class _Detacher:
         self._shares = shares.by_peer
         self._recipes: dict[Item, bytes] = {}
         source = self._sweep.source
-        self._source = source and describe_source(self._job.options, self._shipment.scope)
+        self._source = source and describe_source(
+            self._job.options, self._shipment.scope, self._sweep.entry_point
+        )
         # Otherwise the arrays must stay open, and only the node can start them.
         self._expects_same_inputs = (
             bool(self._source and self._items and os.path.isfile(self._source.each))

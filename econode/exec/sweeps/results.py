@@ -125,7 +125,7 @@ class SweepFetch:
         shown = self._link.call(routes.SWEEP, prefix=self._job.id)
         placed = set(shown.moving).union(*(part.inputs for part in shown.parts))
         for index in set(range(len(self._notes.inputs))) - placed:
-            self._note(index, f"no partner took it: {shown.reason}")
+            self._note(index, f"no partner took it: {shown.reason}".removesuffix(": "))
         for part in shown.parts:
             try:
                 self._fetch_part(part)

@@ -57,8 +57,11 @@ class Sweep:
     Methods raise Problem.
     """
 
-    def __init__(self, job: OpenJob, given: Sequence[Input] | None) -> None:
+    def __init__(
+        self, job: OpenJob, given: Sequence[Input] | None, entry_point: Sequence[str] = ()
+    ) -> None:
         self.job = job
+        self.entry_point = entry_point
         options = job.options
         self.cores = options.cores or 1
         self.resume_log = ResumeLog(os.getcwdb(), name_topic(options, job.consent.token))
@@ -71,6 +74,8 @@ class Sweep:
             self.chain = resolve_after(job)
             self.items = self._read_items(given)
         self.program = self.fill_command(self.items[0])[0][0] if self.items else options.argv[0]
+        for item in self.items if entry_point else ():  # no run may start before a refusal
+            self.fill_command(item)
         self.pending = self._list_pending()
         if given is None and self.items:
             job.note_total(len(self.items))
@@ -83,7 +88,7 @@ class Sweep:
         scope = self.job.consent.make_scope(self.job.consent.proposed)
         if self.chain is None or not may_inherit(self.job.options, scope):
             return None
-        return describe_source(self.job.options, scope)
+        return describe_source(self.job.options, scope, self.entry_point)
 
     def _read_items(self, given: Sequence[Input] | None) -> list[Item]:
         try:
@@ -192,7 +197,8 @@ class Sweep:
     # --- the stages -------------------------------------------------------------------------------
 
     def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
-        return fill_placeholders(self.job.options.argv, item.text, item.number, item.columns)
+        argv = self.job.options.argv
+        return fill_placeholders(argv, item.text, item.number, item.columns, self.entry_point)
 
     def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
         return encode_command(*self.fill_command(item), self.job.options.variables)

@@ -147,7 +147,8 @@ class PipelineOracle:
 
     def finish(self, job, expected):
         self.way.advance()
-        assert self.way.read_state(job) == expected, "other ending"
+        state = self.way.read_state(job)
+        assert state == expected, f"other ending: {state}"
         print(text := self.way.fetch(job))
         notes = re.findall(r"note: (.*) \(it changed here", text)
         assert not re.search(r"\.csv", " ".join(notes)), "a result counts as an edit"

@@ -335,3 +335,16 @@ def test_a_damaged_script_is_refused_or_runs_no_value(tmp_path, count):
 @pytest.mark.parametrize("script", ["$(" * 2000 + "a {}" + ")" * 2000, "a {} && " * 2000 + "b"])
 def test_a_very_deep_script_takes_plain_values(script):
     assert "x.txt" in fill_placeholders(["sh", "-c", script], "x.txt", 1)[0][2]
+
+
+@pytest.mark.parametrize(
+    ("entry_point", "argv"),
+    [
+        (["sh", "-c"], [SHOW + "{}"]),
+        (["env", "A=1", "/bin/bash", "-o", "pipefail", "-c"], [SHOW + "{}"]),
+        (["sh", "-c", '"$@"', "entry"], ["sh", "-c", SHOW + "{}"]),
+    ],
+)
+def test_a_value_stays_data_behind_an_images_entry_point(tmp_path, entry_point, argv):
+    filled, variables = fill_placeholders(argv, HOSTILE, 1, entry_point=entry_point)
+    assert run([*entry_point, *filled], variables, tmp_path) == f"[{HOSTILE}]"

@@ -407,7 +407,9 @@ class Chains:
             self._troubles[chain] = f"its inputs cannot be read: {_explain(error)}"
         except Problem as problem:
             cause = f"it has no inputs: {problem.detail}"[:_CAUSE_CHARS_MAX]
-            if chain.predecessors:
+            if problem.type == "no-seller":
+                self._troubles[chain] = problem.detail
+            elif chain.predecessors:
                 self._pause(chain, cause)
             else:
                 self._troubles[chain] = f"{replace_unprintable(cause)}; cancel this job"

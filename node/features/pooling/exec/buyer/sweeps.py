@@ -40,6 +40,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
+from node.services.avoided import AVOIDED
 from node.services.direct_scores import DirectScores
 from protocols.runs.placing import FULL_TRUST, compute_trust, deal_by_trust
 from protocols.runs.sweeps import HOME, Array, Ending, SweepRecord
@@ -277,6 +278,10 @@ class Sweeps:
             for x in commands
         ]
         if inputs != former:
+            if all(array.seller in self._node.avoided for array in sweep.arrays):
+                raise Problem("no-seller", f"its partner gets no new inputs, since {AVOIDED}")
+            for array in sweep.arrays:  # the owner may have changed the list since the job began
+                array.has_refused = array.seller in self._node.avoided
             arrays = {compute_peer_id(array.seller): array for array in sweep.arrays}
             pinned = {index: arrays[x.seller] for index, x in enumerate(inputs) if not x.may_move}
             sweep.batch_size = _choose_batch_size(inputs)
