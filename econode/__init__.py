@@ -21,7 +21,6 @@ import sys
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from econode.actor import Actor
 from econode.errors import (
     ActorFailed,
     CommandFailed,
@@ -36,26 +35,31 @@ from econode.errors import (
     Refused,
     TaskFailed,
 )
-from econode.selling.runs import progress
 
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
 
+    from econode.actor import Actor
     from econode.connection import Connection
     from econode.offering import capability
     from econode.pool.executor import Executor
     from econode.pool.process_pool import Pool
     from econode.proofs import check_proof
+    from econode.selling.runs import progress
     from econode.values import Unchecked
 
 _LAZY = {
+    "Actor": "actor",
     "capability": "offering",
     "check_proof": "proofs",
     "Executor": "pool.executor",
     "Pool": "pool.process_pool",
+    "progress": "selling.runs",
     "Unchecked": "values",
 }
 """The modules of the names that are imported on first use, so that `import econode` stays fast."""
+_MODULES = ("actor", "async_commands", "commands", "selling")
+"""The modules that are attributes after a plain `import econode`."""
 _FOLDERS = ("client", "formats", "gateways", "machine", "runtime", "selling")
 
 __all__ = [
@@ -119,7 +123,7 @@ def connect(
 def __getattr__(name: str) -> object:
     if name in _LAZY:
         return getattr(import_module(f"econode.{_LAZY[name]}"), name)
-    if name in ("commands", "async_commands") or _FormerModules().find_spec(f"econode.{name}"):
+    if name in _MODULES or _FormerModules().find_spec(f"econode.{name}"):
         return import_module(f"econode.{name}")
     raise AttributeError(f"module 'econode' has no attribute {name!r}")
 

@@ -17,7 +17,6 @@ from econode.exec.display import shorten
 from econode.exec.job import OpenJob
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.run.remote_stream import RemoteStream
 from econode.exec.run.standard_input import forward_input
 from econode.folders.baseline import note_unfetched
 from econode.formats.commands.messages import Done, Interrupt, Outcome
@@ -142,6 +141,8 @@ def _attend_terminal(
     command.poll(None)
     start_thread(follow_remarks)
     with suppress(Problem):  # the run has ended, and its outcome says why
+        from econode.exec.run.remote_stream import RemoteStream  # only a terminal needs it
+
         stream = RemoteStream(command.polled_seller, Open(command.run, MAIN_TERMINAL))
         link = command.seller.link
         try:
