@@ -153,10 +153,14 @@ class Display:
     def note_delivery(
         self, arrived: list[str], deleted: list[str], held: dict[str, str], failures: dict[str, str]
     ) -> None:
-        self.summary.arrived = arrived
-        self.summary.deleted = deleted
-        self.summary.held = held
-        self.summary.not_delivered = failures
+        """One call may fetch several jobs, such as those of a chain. The last word counts."""
+        summary = self.summary
+        changed = {*arrived, *deleted}
+        summary.arrived = [x for x in summary.arrived if x not in changed] + arrived
+        summary.deleted = [x for x in summary.deleted if x not in changed] + deleted
+        summary.held = {x: y for x, y in summary.held.items() if x not in changed} | held
+        earlier = {x: y for x, y in summary.not_delivered.items() if x not in changed}
+        summary.not_delivered = earlier | failures
 
     def note_check(self, check: dict[str, Any]) -> None:
         self.summary.check = check

@@ -123,12 +123,19 @@ def read_keywords(options: CommandOptions) -> dict[str, Any]:
     given = {}
     for name, value in options.items():
         if value is not None:
-            plain = msgspec.to_builtins(value, enc_hook=os.fspath)
             try:
+                plain = msgspec.to_builtins(value, enc_hook=_make_plain)
                 given[name] = msgspec.convert(plain, forms[name].annotate())
+            except TypeError as error:
+                remedy = "; give the command's `job`" if name in ("after", "inside") else ""
+                raise TypeError(f"invalid option `{name}`: {error}{remedy}") from None
             except msgspec.ValidationError as error:
                 raise ValueError(f"invalid option `{name}`: {error}") from None
     return given
+
+
+def _make_plain(value: Any) -> object:
+    return list(value) if isinstance(value, Iterator | range) else os.fspath(value)
 
 
 def make_start_request(

@@ -1,11 +1,14 @@
 """Recognises that a run has appended to a log or a table, and joins two runs' additions."""
 
+import hashlib
 import os
 import shutil
 
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key, split_keys
 
 LINE_FORMATS = (b".log", b".out", b".err", b".txt", b".csv", b".tsv", b".jsonl", b".ndjson")
+_LINES_NOTED = 256
+_BYTES_NOTED = 1 << 20
 
 
 def extends(location: bytes, start: Entry) -> bool:
@@ -29,3 +32,16 @@ def join_additions(local: bytes, staged: bytes, start: Entry) -> None:
         addition.seek(count_bytes(start.recipe))
         with open(staged, "ab") as joined:
             shutil.copyfileobj(addition, joined)
+
+
+def digest_addition(location: bytes, start: Entry) -> list[bytes]:
+    """A digest of each of the last lines by which a file extends `start`. Raises OSError."""
+    with open(location, "rb") as file:
+        offset = file.seek(max(count_bytes(start.recipe), os.path.getsize(location) - _BYTES_NOTED))
+        if offset > count_bytes(start.recipe):
+            file.readline()  # the rest of a line
+        return [digest_line(line) for line in file.readlines()[-_LINES_NOTED:]]
+
+
+def digest_line(line: bytes) -> bytes:
+    return hashlib.blake2b(line.rstrip(b"\r\n"), digest_size=8).digest()

@@ -112,6 +112,10 @@ class Baseline:
         history.put(f"job {job} outputs", dict.fromkeys(self.terms.outputs, b""))
 
 
+NO_RUNS = Baseline(Terms(), {}, {})
+"""That of a resumed sweep which had nothing left to run."""
+
+
 def load_terms(history: History, job: str) -> Terms:
     if stored := history.get(f"job {job}", b"terms"):
         return msgspec.msgpack.decode(stored, type=Terms)

@@ -244,6 +244,7 @@ class Delivery:
                 change.local = Entry(path, Kind.DELETED)
             if path in staged:
                 if not self._run.is_unconfirmed:
+                    self._note_addition(change)
                     self._handle_appends(change, judge, placed)
                 self._note_permissions(entry)
             if change.hold or self._differs(change) or self._is_right_guess(change, judge):
@@ -308,6 +309,11 @@ class Delivery:
             return False
         judge.apply_policy(change)
         return change.is_held_if_new
+
+    def _note_addition(self, change: Incoming) -> None:
+        start = self._baseline.get_start(change.entry.path)
+        if self._run.part and appending.extends(change.source, start):
+            self.report.appended[start.path] = appending.digest_addition(change.source, start)
 
     def _handle_appends(self, change: Incoming, judge: Judge, placed: dict[bytes, bytes]) -> None:
         """Deal with a file that has grown both here and in the run, even by equal lines."""

@@ -65,6 +65,8 @@ class Held(msgspec.Struct, kw_only=True):
     """Whether it is a build's state that works only at its seller. Only its name accepts it."""
     is_replaced_by_edit: bool = False
     """Whether its workspace has taken the user's version instead."""
+    is_undone: bool = False
+    """Whether the user has taken its job back, so that no later job expects it."""
 
     @property
     def key(self) -> bytes:

@@ -45,6 +45,8 @@ class Report:
     """The applied paths at which the user's own version was replaced."""
     rewritten: list[Entry] = field(default_factory=list)
     """The files that the run has written with the content which they have here."""
+    appended: dict[bytes, list[bytes]] = field(default_factory=dict)
+    """The digests of the lines that one run of a sweep has added to a file which it found."""
     held: list[Held] = field(default_factory=list)
     refused: dict[bytes, str] = field(default_factory=dict)
     """Why a change was neither applied nor newly held."""

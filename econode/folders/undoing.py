@@ -94,7 +94,9 @@ def _restore_held(project: Project, job: str, report: Report) -> None:
     for held in records:
         if get_job(held.run) != job:
             held.runs = [run for run in held.runs if get_job(run) != job] or [held.run]
-        elif held.counts:
+            continue
+        held.is_undone = True
+        if held.counts:
             held.counts = False
             report.remarks[held.entry.path] = "this job's version stays held, but no longer counts"
     taken = {held.entry.path for held in records if held.counts and results.is_own(held)}

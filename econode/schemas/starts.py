@@ -18,6 +18,8 @@ class InputSource(Answer, frozen=True, forbid_unknown_fields=True):
 
     The sweep's snapshot has the file's content `table`, or else the `matches`, each with whether it
     is a folder. `argv` has placeholders, and `typed_variables` are the names given to `--env`.
+    `resolved` is the absolute path of the start of `each`, if that leads through a link. A source
+    that `is_confined` is an agent's, and reads no file that stays at home.
     """
 
     each: bytes
@@ -29,6 +31,8 @@ class InputSource(Answer, frozen=True, forbid_unknown_fields=True):
     table: bytes | None = None
     matches: tuple[tuple[bytes, bool], ...] = ()
     entry_point: tuple[str, ...] = ()
+    resolved: bytes = b""
+    is_confined: bool = False
 
 
 class ChainPlan(Answer, frozen=True, forbid_unknown_fields=True, omit_defaults=True):

@@ -55,7 +55,9 @@ class Buyer:
         (self.site / f"{name}-1.dist-info/direct_url.json").write_text(json.dumps(origin))
 
     def capture(self, program="python", **options):
-        warn = self.warnings.append
+        def warn(text):
+            self.warnings.append(str(text))
+
         description, self.carried = capture(
             str(self.folder), self.variables, program, warn, **options
         )
@@ -71,7 +73,9 @@ class Seller:
         self.has_index = False
 
     def hold(self, description):
-        report = self.reports.append
+        def report(text, *_):
+            self.reports.append(text)
+
         return self.builder.hold(description, b"a" * 32, self.path, report, report, self.has_index)
 
     async def run(self, description, script, tools=b""):

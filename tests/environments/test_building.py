@@ -115,12 +115,10 @@ async def test_obstacles_are_named_without_a_build(buyer):
     description = buyer.capture()
     async with selling(buyer) as seller:
         find = seller.builder.find_obstacle
-        for program in ("", "sh", "tool", ".venv/bin/python", f"{buyer.prefix}/bin/tool"):
-            assert await find(description, program) == ""
-        assert "no program 'absent'; bring it in your folder" in await find(description, "absent")
-        assert "for sparc" in await find(description.replace(MACHINE.encode(), b"sparc"), "")
-        assert "no Python 3.99" in await find(description.replace(PYTHON.encode(), b"3.99"), "")
-        assert "invalid" in await find(b"[", "")
+        assert await find(description) == ""
+        assert "for sparc" in await find(description.replace(MACHINE.encode(), b"sparc"))
+        assert "no Python 3.99" in await find(description.replace(PYTHON.encode(), b"3.99"))
+        assert "invalid" in await find(b"[")
 
 
 @pytest.fixture

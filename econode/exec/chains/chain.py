@@ -22,6 +22,7 @@ from econode.folders import inheriting
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import load_baseline, load_terms
 from econode.folders.consent import Consent, read_sellers
+from econode.folders.held import Held
 from econode.folders.inheriting import ChainNotes, load_chain, load_start
 from econode.folders.project import Project
 from econode.folders.scope import Extra, Scope
@@ -68,7 +69,7 @@ class Chain:
         if not _is_absorbable(self._link, self._project, job):
             return False
         is_detached = self._link.call(routes.SHOW, prefix=job).detached
-        return not (is_detached and Acceptance(self._project, job).list_held())
+        return not (is_detached and _list_held(self._project, job))
 
     def find_seller(self) -> str:
         """The one seller of all predecessors; empty if they have several."""
@@ -118,15 +119,11 @@ class PlannedChain:
             line += ", from the files they leave"
         if plan.source is not None:
             each = os.fsdecode(plan.source.each)
-            line += (
-                f"; its inputs are those that {each} then has, which needs your node to be on then"
-            )
+            line += f"; its inputs are those that {each} then has, so your node must be on then"
             line += "" if needs_node else ", but only if that file is written again"
         elif needs_node:
-            way = (
-                "your node joins them" if plan.unordered else "they go from one partner to another"
-            )
-            line += f"; {way}, which needs your node to be on then"
+            way = "your node joins them" if plan.unordered else "your node hands them on"
+            line += f"; {way}, so it must be on then"
         link.display.print_status(line)
         if (job := link.call(routes.SHOW, prefix=link.job)).chain == "paused":
             link.display.print_status(f"it is paused: {job.waits}")
@@ -148,6 +145,11 @@ def _is_absorbable(link: Link, project: Project, job: str) -> bool:
     shown = link.call(routes.SHOW, prefix=job)
     is_delivered = not shown.detached or load_baseline(project.history, job).is_delivered
     return shown.state == "done" and is_delivered
+
+
+def _list_held(project: Project, job: str) -> list[Held]:
+    """The held results of a job that its followers need."""
+    return [held for held in Acceptance(project, job).list_held() if not held.is_undone]
 
 
 def _list_sellers(link: Link, job: str) -> list[str]:
@@ -177,7 +179,11 @@ def _make_plan(link: Link, shipment: Shipment, notes: ChainNotes) -> ChainPlan:
 
 def _list_ancestors(project: Project, job: str) -> set[str]:
     notes = load_chain(project.history, job)
-    return {*notes.predecessors, *notes.absorbed} if notes else set()
+    ancestors = {*notes.predecessors, *notes.absorbed} if notes else set()
+    for each in list(ancestors):  # the job may not have been told of a resume yet
+        while each := inheriting.find_successor(project.history, each):
+            ancestors.add(each)
+    return ancestors
 
 
 def _list_last(project: Project, jobs: Sequence[str]) -> list[str]:
@@ -197,7 +203,7 @@ def _find_obstacle(shipment: Shipment, absorbed: Collection[str]) -> str:
     project = shipment.project
     for job in absorbed:
         is_resumed = inheriting.find_successor(project.history, job)
-        for held in Acceptance(project, job).list_held():
+        for held in _list_held(project, job):
             is_clash = held.reason is Hold.CHANGED
             # A clash fails its input, so the job that resumes it brings a newer version.
             if held.entry.path in shipment.baseline.overlay or (is_clash and is_resumed):
@@ -293,8 +299,14 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     sweep = None if follower.command else load_notes(history, short_id)
     if sweep and sweep.common is not None:  # each input keeps the files that it was sent with
         own = {path for each in sweep.inputs for path in each.own} - set(sweep.common)
-        common = {path: x for path, x in common.items() if path not in own or x.kind is Kind.FOLDER}
         before = load_baseline(history, short_id).sent
+        earlier = (x for job in notes.absorbed for x in inheriting.read_left(history, job).values())
+        sent = {path: describe_version(before[path]) for path in own & before.keys()}
+        rewritten = (x.path for x in earlier if sent.get(x.path) not in (None, describe_version(x)))
+        if stale := next(rewritten, b""):
+            name = stale.decode(errors="replace")[-200:]
+            refusal = f"it has an older {name} than the job before it has left; cancel this job"
+        common = {path: x for path, x in common.items() if path not in own or x.kind is Kind.FOLDER}
         baseline = replace(
             baseline, sent={**baseline.sent, **{x: before[x] for x in own & before.keys()}}
         )

@@ -25,7 +25,7 @@ from econode.exec.run.remote_command import (
 )
 from econode.folders import undoing
 from econode.folders.accepting import Acceptance
-from econode.folders.baseline import load_baseline, note_abandoned, note_delivered
+from econode.folders.baseline import NO_RUNS, load_baseline, note_abandoned, note_delivered
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
 from econode.folders.placing import Report
@@ -84,10 +84,14 @@ def _print_problem(display: Display, problem: Problem) -> None:
 
 def _fetch_finished(link: Link, job: JobShown) -> int:
     if job.command and find_command(link, job).poll(OFFSET_PAST_LOG_END).outcome is None:
-        link.display.print_status("still running")
+        link.display.print_status(_describe_unended(link, job))
         return 0
     with closing(open_known_project(link, job)) as project:
         return _fetch_into(project, link, job, accepts=False, paths=())
+
+
+def _describe_unended(link: Link, job: JobShown) -> str:
+    return f"it has not begun: {link.name_peers_in(job.waits)}" if job.chain else "still running"
 
 
 def _fetch_into(
@@ -134,6 +138,9 @@ def _fetch_one(
         if job.command or job.detached:
             is_delivered = load_baseline(project.history, short_id).is_delivered
             downloads = not (accepts and is_delivered and has_held)
+        elif load_baseline(project.history, short_id) == NO_RUNS:
+            link.display.note_state(0)
+            downloads, state = False, "all inputs had succeeded before"
         else:
             downloads = not (accepts or has_held)
         if downloads and is_sweep(job):
@@ -261,7 +268,7 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     # The node may learn of the end only later.
     link.display.note_state(outcome.exit_code if outcome else None, is_running=outcome is None)
     if outcome is None:
-        return report, f"still running, {cost} so far"
+        return report, f"{_describe_unended(link, job)}, {cost} so far"
     if outcome.exit_code == 0:
         note_left(project.history, short_id, command.changes)
     note_delivered(project.history, short_id)

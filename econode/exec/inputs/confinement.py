@@ -6,11 +6,12 @@ Otherwise a file of inputs could be any secret, and a pattern could list any fol
 import os
 from collections.abc import Sequence
 from contextlib import closing
+from glob import has_magic
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.inputs.patterns import list_matches
+from econode.exec.inputs.patterns import list_matches, resolve_start
 from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input, list_hints, make_inputs, read_inputs
 from econode.folders.consent import Consent
@@ -50,12 +51,14 @@ def _read_confined(source: str | Sequence[str], options: Options, consent: Conse
         scope = consent.make_scope(())
         with closing(Project(os.fsdecode(scope.root), token=consent.token)) as project:
             sent = preview_project(project, scope)[0].entries
-        entry = sent.get(scope.to_relative(os.path.abspath(os.fsencode(source))))
-        if entry is not None and entry.kind is Kind.FILE:
+        resolved = resolve_start(source, scope)
+        is_file = not has_magic(source)
+        entry = sent.get(scope.to_relative(resolved or os.path.abspath(os.fsencode(source))))
+        if entry is not None and entry.kind is Kind.FILE and (is_file or not resolved):
             inputs = read_inputs(source, options.argv)
         else:
             kinds = {path: each.kind for path, each in sent.items()}
-            inputs = make_inputs(list_matches(source, scope, kinds))
+            inputs = make_inputs(list_matches(source, scope, kinds, resolved))
     if not inputs:
         detail = (
             f"expected a pattern or a file among those that go to partners, got {source!r:.200}"

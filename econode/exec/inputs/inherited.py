@@ -6,12 +6,13 @@ Such inputs may be a partner's, so they never choose a file to upload.
 
 import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from glob import has_magic
+from glob import has_magic, iglob
 
 from msgspec.structs import replace
 
+from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.exec.inputs.patterns import find_start, list_matches
+from econode.exec.inputs.patterns import find_start, list_matches, resolve_start
 from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input, parse_inputs, require_inputs
 from econode.folders.scope import Scope
@@ -45,6 +46,8 @@ def describe_source(options: Options, scope: Scope, entry_point: Sequence[str]) 
         tuple(map(os.fsencode, options.variables)),
         options.has_columns,
         entry_point=tuple(entry_point),
+        resolved=resolve_start(options.each, scope),
+        is_confined=options.interface is Interface.MCP,
     )
 
 
@@ -53,20 +56,45 @@ def add_base(source: InputSource, shipment: Shipment) -> InputSource:
     each, scope = _read_place(source)
     path = find_table(source)
     if (entry := shipment.entries.get(path)) and entry.kind is Kind.FILE:
-        _check_size(each, entry)
+        _check_size(each, count_bytes(entry.recipe))
         table = b"".join(shipment.open_chunks([entry]).read(split_keys(entry.recipe)))
         return replace(source, table=table, matches=())
-    if shipment.baseline.terms.is_withheld(path) and os.path.isfile(shipment.project.prefix + path):
-        with open(shipment.project.prefix + path, "rb") as file:  # it stays here, but its rows go
+    location = shipment.project.prefix + path
+    is_readable = not source.is_confined and os.path.isfile(location)
+    if is_readable and shipment.baseline.terms.is_withheld(path):
+        _check_size(each, os.path.getsize(location))
+        with open(location, "rb") as file:  # it stays here, but its rows go
             return replace(source, table=file.read(), matches=())
     kinds = {path: entry.kind for path, entry in shipment.entries.items()}
-    matches = (_to_path(text, scope) for text in list_matches(each, scope, kinds))
+    _refuse_inner_links(source, kinds)
+    texts = list_matches(each, scope, kinds, source.resolved)
+    matches = [_locate_match(source, text) for text in texts]
     return replace(source, table=None, matches=tuple((x, kinds[x] is Kind.FOLDER) for x in matches))
+
+
+def _refuse_inner_links(source: InputSource, kinds: Mapping[bytes, Kind]) -> None:
+    """The node matches a list of paths, in which a link has no content."""
+    each, scope = _read_place(source)
+    links = {path for path, kind in kinds.items() if kind is Kind.LINK}
+    folder = os.fsdecode(scope.working_folder)
+    for text in iglob(each, root_dir=folder, recursive=True) if links else ():
+        if link := next(filter(links.__contains__, list_parents(_locate_match(source, text))), b""):
+            detail = f"after another job, a wildcard cannot pass the link {os.fsdecode(link)}"
+            raise Problem("invalid-request", detail, remedy="name the folder to which it leads")
+
+
+def _locate_match(source: InputSource, text: str) -> bytes:
+    each, scope = _read_place(source)
+    path = _to_path(text, scope)
+    if not source.resolved:
+        return path
+    rest = path.removeprefix(find_start(each, scope) or b"")
+    return (scope.to_relative(source.resolved) + rest).lstrip(b"/")
 
 
 def find_table(source: InputSource) -> bytes:
     """The project's path of the source, if that is a file."""
-    return _to_path(*_read_place(source))
+    return _locate_match(source, os.fsdecode(source.each))
 
 
 def list_commands(
@@ -107,7 +135,7 @@ def _read_inherited(
     if (changed := changes.get(find_table(source))) is not None:
         if changed.kind is Kind.LINK:
             raise Problem("no-input", f"expected a file in {each}, got a link")
-        _check_size(each, changed)
+        _check_size(each, count_bytes(changed.recipe))
         table = read(changed) if changed.kind is Kind.FILE else None
     if table is not None:
         argv = list(map(os.fsdecode, source.argv))
@@ -117,7 +145,7 @@ def _read_inherited(
     kinds = {path: Kind.FOLDER if is_folder else Kind.FILE for path, is_folder in source.matches}
     kinds |= dict(_list_kinds(changes))
     present = {path: kind for path, kind in kinds.items() if kind is not Kind.DELETED}
-    return require_inputs(list_matches(each, scope, present), each)
+    return require_inputs(list_matches(each, scope, present, source.resolved), each)
 
 
 def _list_kinds(changes: Mapping[bytes, Entry]) -> Iterator[tuple[bytes, Kind]]:
@@ -137,7 +165,7 @@ def _to_path(text: str, scope: Scope) -> bytes:
     )
 
 
-def _check_size(name: str, entry: Entry) -> None:
-    if (size := count_bytes(entry.recipe)) > TABLE_BYTES_MAX:
+def _check_size(name: str, size: int) -> None:
+    if size > TABLE_BYTES_MAX:
         detail = f"expected at most {TABLE_BYTES_MAX:,} bytes of inputs in {name}, got {size:,}"
         raise Problem("too-large", detail, remedy="give each run a file's name, and not its data")

@@ -16,9 +16,19 @@ def find_start(pattern: str, scope: Scope) -> bytes | None:
     return scope.to_relative(start) if is_within(start, scope.root) else None
 
 
-def list_matches(pattern: str, scope: Scope, kinds: Mapping[bytes, Kind]) -> list[str]:
+def resolve_start(pattern: str, scope: Scope) -> bytes:
+    """Where links within the project take the pattern's start; empty if they take it nowhere."""
+    start = os.path.normpath(os.path.join(scope.working_folder, os.fsencode(_split(pattern)[0])))
+    real = os.path.realpath(start)
+    return real if real != start and is_within(real, scope.root) else b""
+
+
+def list_matches(
+    pattern: str, scope: Scope, kinds: Mapping[bytes, Kind], resolved: bytes = b""
+) -> list[str]:
     """The sorted matches among the paths in `kinds`, spelled as the pattern spells its start."""
-    if (start := find_start(pattern, scope)) is None:
+    start = scope.to_relative(resolved) if resolved else find_start(pattern, scope)
+    if start is None:
         return []
     typed, wildcards = _split(pattern)
     wants_folder = pattern.endswith("/")

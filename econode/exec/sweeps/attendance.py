@@ -8,6 +8,7 @@ The main thread takes the turns. Each duty gets a thread, and the node limits th
 threads change shared state only under `display.lock`.
 """
 
+import os
 import tempfile
 import threading
 import time
@@ -115,6 +116,7 @@ class Attendance:
         self._reports: dict[Item, Report] = {}
         """The deliveries of the runs that have yet to be recorded."""
         project = packed.cargo.shipment.project
+        self._prefix = project.prefix
         self._recorder = Recorder(
             sweep.resume_log, sweep.job.short_id, project, sweep.list_skipped_keys()
         )
@@ -281,7 +283,8 @@ class Attendance:
     def _record(self, item: Item, failure: str) -> str:
         plan = self._plans[item]
         if (report := self._reports.pop(item, None)) is None:  # it has changed the real folder
-            plan = replace(plan, stamps={path: stamp(path) for path in plan.stamps})
+            files = filter(os.path.isfile, (self._prefix + name for name in plan.names))
+            plan = replace(plan, stamps={path: stamp(path) for path in (*plan.stamps, *files)})
         return self._recorder.note(item.key, plan, report or Report(), failure)
 
     @contextmanager

@@ -140,7 +140,14 @@ class _Attendant:
         ):
             return
         with suppress(Problem, OSError):  # without it, `--resume` only runs more inputs again
-            now = Present(self._shipment.project, self._shipment.scope).listing
+            present = Present(self._shipment.project, self._shipment.scope)
+            now, sent = present.listing, self._shipment.entries
+            # The user may have corrected these meanwhile. Runs here have stamped their own files.
+            records = self._sweep.resume_log.read_runs().values()
+            own = (x for x in records if x.job == self._job.short_id and x.results)
+            data = (x for x in self._start.data if x in sent and not present.extends(sent[x]))
+            watched = {*data, *(name for record in own for name in record.plan.names)}
+            now = now | {x: self._start.listing[x] for x in watched & self._start.listing.keys()}
             written = sorted(list_changed(self._start.listing, now))
             start = msgspec.structs.replace(self._start, listing=now, written=written)
             self._sweep.resume_log.note_start(self._job.short_id, start)

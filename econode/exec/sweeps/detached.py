@@ -21,15 +21,18 @@ from econode.exec.run.remote_command import (
     CONNECT_TIMEOUT_SECONDS,
     RemoteCommand,
 )
+from econode.exec.sweeps.division import find_path
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item, name_topic
 from econode.exec.sweeps.resumption import name_source
 from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
 from econode.folders.project import FileChanged
+from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry, count_bytes
 from econode.formats.commands.queue_messages import WAITING_MAX, ListQueue, QueueListing
 from econode.formats.commands.sweep_rules import deal
 from econode.problem import Problem
+from econode.project.filtering import RESULTS_FOLDER
 from econode.schemas.commands import CommandBid
 from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepArray, SweepInput, SweepPlan
 from econode.text.quantities import format_count
@@ -99,6 +102,16 @@ class _Shares:
             raise Problem("no-seller", detail, remedy="wait until some have started")
 
 
+def _explain_unsent(item: Item, shipment: Shipment) -> Problem:
+    if find_path(shipment, item.text) in shipment.baseline.overlay:
+        cause = f"an earlier job has deleted {item.text}, and that change is held"
+        way_out = f"accept it, or delete that job's folder in {RESULTS_FOLDER}"
+        return Problem("invalid-request", cause, where=_EACH, remedy=way_out)
+    cause = f"{item.text} is not among the files that are sent"
+    remedy = flag("--root") + " or " + flag("--include") + " sends it; see " + flag("--dry-run")
+    return Problem("invalid-request", cause, where=_EACH, remedy=remedy)
+
+
 def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
     """Returns the exit code. Raises Problem or OSError."""
     job = sweep.job
@@ -117,9 +130,7 @@ def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
     shares = _Shares(sweep, placer)
     packed = sweep.pack(packer, [share.candidate for share in shares.by_peer.values()], False)
     if unsent := next((item for item in sweep.pending if item in packed.home_only), None):
-        remedy = flag("--root") + " or " + flag("--include") + " sends it; see " + flag("--dry-run")
-        cause = f"{unsent.text} is not among the files that are sent"
-        raise Problem("invalid-request", cause, where=_EACH, remedy=remedy)
+        raise _explain_unsent(unsent, packed.cargo.shipment)
     packed.announce_hidden_inputs()
     may_be_off = _Detacher(packed, packer, shares).run()
     try:

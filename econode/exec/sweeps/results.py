@@ -117,6 +117,9 @@ class SweepFetch:
         line = f"{(job.total or 0) - left - len(failed)} of {job.total} done"
         if left:
             return f"{line}, {left} still to come, {describe_cost(job)} so far"
+        if job.failed and not self._notes.inputs:
+            self._link.display.note_state(1)
+            return f"no input has run: {job.reason}"
         self._link.display.note_state(1 if failed else 0)
         remedy = " (" + flag("--resume") + " runs only the failed inputs)" if failed else ""
         return line + remedy + f", {describe_cost(job)}"

@@ -3,7 +3,6 @@
 import os
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cache
 
@@ -18,15 +17,12 @@ from econode.exec.sweeps.run_records import (
     Present,
     RunPlan,
     RunRecord,
-    list_shared_logs,
     make_record,
 )
-from econode.folders import appending
 from econode.folders.inheriting import find_successor
 from econode.folders.local_tree import fingerprint
 from econode.folders.placing import Report
 from econode.folders.project import Project
-from econode.formats.commands.manifest import Entry
 from econode.text.quantities import format_count
 from econode.text.wording import Text, flag
 
@@ -139,29 +135,19 @@ class Recorder:
         self._job = job
         self._project = project
         records = log.read_runs()
-        earlier = [records[key] for key in skipped if key in records]
-        logs = list_shared_logs(earlier)
-        self._earlier = {
-            x.path: x for record in earlier for x in record.results if x.path not in logs
-        }
+        earlier = (records[key] for key in skipped if key in records)
+        self._earlier = {x.path: fingerprint(x) for record in earlier for x in record.results}
 
     def note(self, key: bytes, plan: RunPlan, report: Report, failure: str) -> str:
         """Returns why the run has failed; empty if it has not."""
         for entry in () if failure else report.applied:
-            if self._replaces_earlier(entry):
+            is_same = self._earlier.get(entry.path) in (None, fingerprint(entry))
+            if not (is_same or entry.path in report.appended):
                 name = os.fsdecode(entry.path)
                 failure = f"it has replaced {name}, a skipped input's result; {OWN_NAMES}"
         root = os.fsencode(self._project.folder)
         self._log.note_run(key, make_record(self._job, plan, report, root, not failure))
         return failure
-
-    def _replaces_earlier(self, entry: Entry) -> bool:
-        earlier = self._earlier.get(entry.path)
-        if earlier is None or fingerprint(earlier) == fingerprint(entry):
-            return False
-        with suppress(OSError):
-            return not appending.extends(self._project.prefix + entry.path, earlier)
-        return True
 
 
 @dataclass(frozen=True)

@@ -21,7 +21,7 @@ from econode.folders.local_tree import LocalTree, fingerprint
 from econode.folders.placing import Report
 from econode.folders.project import Project
 from econode.folders.scanning import scan_project
-from econode.folders.scope import Scope, is_within
+from econode.folders.scope import ExtraKind, Scope, is_within
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.file_kinds import has_source_suffix
 
@@ -49,10 +49,13 @@ class RunPlan(msgspec.Struct, frozen=True, array_like=True):
 
 
 class RunRecord(msgspec.Struct, frozen=True, array_like=True):
+    """`appended` has the digests of the lines that the run has added to some of its `results`."""
+
     job: str
     plan: RunPlan
     results: list[Entry]
     has_succeeded: bool
+    appended: dict[bytes, list[bytes]] = {}
 
 
 class SweepStart(msgspec.Struct, frozen=True):
@@ -108,13 +111,18 @@ class Planner:
     def __init__(self, argv: Sequence[str], scope: Scope) -> None:
         self._scope = scope
         self._fixed = set(_split_words(argv, {}))
-        files = [x for x in map(self._locate, self._fixed) if os.path.isfile(x)]
+        # A missing file counts too, since the job before this one may make it.
+        paths = _add_targets(map(self._locate, self._fixed))
+        files = [x for x in paths if os.path.isfile(x) or not os.path.lexists(x)]
         code = [x for x in files if has_source_suffix(os.fsdecode(x)) or os.access(x, os.X_OK)]
         self._data = sorted(set(files) - set(code))
         self._reads_number = any(_NUMBER_VARIABLE.encode() in _read_head(path) for path in code)
 
     def _locate(self, word: str) -> bytes:
         return os.path.normpath(os.path.join(self._scope.working_folder, os.fsencode(word)))
+
+    def _is_included(self, location: bytes) -> bool:
+        return any(is_within(location, x) for x in self._scope.list_paths(ExtraKind.INCLUDE))
 
     def list_data(self) -> list[bytes]:
         """The project's files that the command names for all inputs, apart from its code."""
@@ -130,7 +138,7 @@ class Planner:
         """The absolute paths that one input adds to the command, or has in its columns."""
         words = set(_split_words(argv, variables)) - self._fixed
         words |= {value for name, value in variables.items() if _OWN_VALUE.fullmatch(name)}
-        locations = {self._locate(word) for word in words if word}
+        locations = _add_targets(self._locate(word) for word in words if word)
         return sorted(x for x in locations if not is_within(self._scope.working_folder, x))
 
     def plan(
@@ -144,10 +152,17 @@ class Planner:
             path: stamp(path)
             for path in (*own, *self._data)
             if not (is_within(path, scope.root) and scope.to_relative(path) in sent)
-            if os.path.isfile(path) or (path == whole_input and os.path.isdir(path))
+            if os.path.isfile(path)
+            or (os.path.isdir(path) and (path == whole_input or self._is_included(path)))
         }
         names = [scope.to_relative(path) for path in own if is_within(path, scope.root)]
         return RunPlan(self.identify(argv, variables), names, stamps)
+
+
+def _add_targets(locations: Iterable[bytes]) -> set[bytes]:
+    """Some paths, and those to which links take them."""
+    paths = {path for path in locations if b"\0" not in path}
+    return paths | {os.path.realpath(path) for path in paths if os.path.exists(path)}
 
 
 def _split_words(argv: Sequence[str], variables: Mapping[str, str]) -> Iterator[str]:
@@ -176,13 +191,8 @@ def make_record(
         for path, value in plan.stamps.items()
         if not any(is_within(result, path) for result in written)
     }
-    return RunRecord(job, RunPlan(plan.command, plan.names, stamps), results, has_succeeded)
-
-
-def list_shared_logs(records: Iterable[RunRecord]) -> set[bytes]:
-    """The files to which several runs have added lines. None of them has the final version."""
-    counts = Counter(x.path for record in records if record.has_succeeded for x in record.results)
-    return {path for path, n in counts.items() if n > 1 and path.endswith(appending.LINE_FORMATS)}
+    plan = RunPlan(plan.command, plan.names, stamps)
+    return RunRecord(job, plan, results, has_succeeded, report.appended)
 
 
 class Audit:
@@ -200,8 +210,11 @@ class Audit:
     ) -> None:
         self._present = present
         self._start = start
-        self._logs = list_shared_logs(records)
-        results = {entry.path for record in records for entry in record.results}
+        self._writers = Counter(entry.path for record in records for entry in record.results)
+        self._added = defaultdict[bytes, set[bytes]](set)
+        for path, lines in (each for record in records for each in record.appended.items()):
+            self._added[path].update(lines)
+        results = self._writers.keys()
         self.changed = {
             path
             for path in list_changed(start.listing, present.listing) - results - written
@@ -212,6 +225,7 @@ class Audit:
         for path in self.changed:
             for name in (path, *list_parents(path)):
                 self._changed_below[name].add(path)
+        self._changed_data = self.changed.intersection(start.data)
         named = self.list_changed_in(name for record in records for name in record.plan.names)
         self._of_any_run = self.changed.intersection(start.written) - named
 
@@ -220,19 +234,22 @@ class Audit:
 
     def list_causes(self, record: RunRecord) -> set[bytes]:
         """The named files and the results of a run that are no longer as it found or left them."""
-        causes = self.list_changed_in([*record.plan.names, *self._start.data])
+        causes = self.list_changed_in(record.plan.names) | self._changed_data
         causes |= {path for path, value in record.plan.stamps.items() if stamp(path) != value}
         causes |= set() if record.results else self._of_any_run
-        return causes | {x.path for x in record.results if not self._is_kept(x, record.plan)}
+        return causes | {x.path for x in record.results if not self._is_kept(x, record)}
 
-    def _is_kept(self, result: Entry, plan: RunPlan) -> bool:
+    def _is_kept(self, result: Entry, record: RunRecord) -> bool:
         present, path = self._present, result.path
-        version = present.read_version(path)
-        if version == _shorten(result) or present.is_held(path, _shorten(result)):
+        if present.read_version(path) == _shorten(result) or present.is_held(
+            path, _shorten(result)
+        ):
             return True
-        if path in self._logs:
-            return version not in (b"", self._start.listing.get(path))
-        return path not in plan.names and present.extends(result)  # it may have become a log
+        if path in record.plan.names and self._writers[path] == 1:  # it is the run's input, too
+            return False
+        if lines := record.appended.get(path):  # a shared table may have been sorted since
+            return present.find_lines(path, self._added[path]).issuperset(lines)
+        return present.extends(result)  # other runs may have added to what this one began
 
 
 class Present:
@@ -242,6 +259,7 @@ class Present:
         self._project = project
         self._scope = scope
         self._tree = LocalTree(project, {})
+        self._lines: dict[bytes, set[bytes]] = {}
         results = HeldResults(project)
         self.held = {
             (held.entry.path, _shorten(held.entry))
@@ -263,6 +281,14 @@ class Present:
 
     def list_held(self, record: RunRecord) -> list[bytes]:
         return [x.path for x in record.results if self.is_held(x.path, _shorten(x))]
+
+    def find_lines(self, path: bytes, wanted: set[bytes]) -> set[bytes]:
+        """The `wanted` digests whose lines a file has. They must be the same in each call."""
+        if path not in self._lines:
+            self._lines[path] = set()
+            with suppress(OSError), open(self._tree.locate(path), "rb") as file:
+                self._lines[path] = wanted.intersection(map(appending.digest_line, file))
+        return self._lines[path]
 
     def extends(self, result: Entry) -> bool:
         """Whether lines were added to a result since."""

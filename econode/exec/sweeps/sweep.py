@@ -28,7 +28,8 @@ from econode.exec.sweeps.division import Division, find_path
 from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
 from econode.exec.sweeps.resumption import Earlier, find_skips, list_earlier, name_source
 from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
-from econode.folders.baseline import Baseline, Terms
+from econode.folders.baseline import NO_RUNS, Baseline
+from econode.folders.history import EMPTY_TOPIC
 from econode.folders.inheriting import list_followers
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry
@@ -134,9 +135,13 @@ class Sweep:
         roots = map(os.fsencode, self.job.consent.list_roots())
         projects = map(self.job.open_project, roots)
         delivered = {
-            project.prefix + x for project in projects for x in project.history.read("delivered")
+            project.prefix + path
+            for project in projects
+            for topic in ("delivered", EMPTY_TOPIC)
+            for path in project.history.read(topic)
         }
-        return not delivered.isdisjoint(map(os.path.abspath, paths))
+        spellings = (*map(os.path.abspath, paths), *map(os.path.realpath, paths))
+        return not delivered.isdisjoint(spellings)
 
     # --- earlier jobs -----------------------------------------------------------------------------
 
@@ -191,7 +196,7 @@ class Sweep:
         """Let other jobs follow this one, which has nothing left to run."""
         consent = self.job.consent
         root = consent.find_scope(consent.list_sellers()).root
-        Baseline(Terms(), {}, {}).save(self.job.open_project(root).history, self.job.short_id)
+        NO_RUNS.save(self.job.open_project(root).history, self.job.short_id)
         self.take_over_followers()
 
     # --- the stages -------------------------------------------------------------------------------

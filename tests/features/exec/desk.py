@@ -104,14 +104,15 @@ class Desk:
             job.entries, job.chain = lay_over(job.entries, changes.values()), None
             if plan.source:
                 job.inherited = list_commands(plan.source, changes, self.read)
-                job.commands = [each.argv for each in job.inherited]
-        job.results = [self.run(job, argv) for argv in job.commands]
+                job.commands = [(x.argv, dict(x.variables)) for x in job.inherited]
+        job.results = [self.run(job, *command) for command in job.commands]
         job.state = "failed" if any(code for code, _ in job.results) else "done"
         return True
 
-    def run(self, job, argv):
+    def run(self, job, argv, variables):
         checkout = self.trip.check_out(job)
-        code = subprocess.run(argv, cwd=checkout.folder, check=False).returncode
+        environment = {**os.environb, **variables}
+        code = subprocess.run(argv, cwd=checkout.folder, env=environment, check=False).returncode
         recipe = checkout.collect(job.entries, (), 1 << 30, True)
         self.trip.idle.append(checkout)
         return code, self.trip.store.read_manifest(recipe)
@@ -125,7 +126,7 @@ class Desk:
         self.job = f"j{len(self.jobs)}"
         seller = SELLERS[avoided == SELLERS[0]]
         command = None if order.each else SimpleNamespace(seller=seller)
-        job = self.jobs[self.job] = Job(self.job, seller, command, commands=[order.argv])
+        job = self.jobs[self.job] = Job(self.job, seller, command, commands=[(order.argv, {})])
         given = {"each": order.each, "has_columns": order.has_columns, "resumes": order.resumes}
         opened = SimpleNamespace(
             options=Options(argv=order.argv, is_detached=True, after=after, **given),
@@ -154,7 +155,7 @@ class Desk:
 
     def detach(self, job, sweep):
         options = sweep.job.options
-        job.commands = [sweep.fill_command(item)[0] for item in sweep.pending]
+        job.commands = list(map(sweep.encode_command, sweep.pending))
         if not (sweep.pending or sweep.source):
             job.state, job.detached = "done", False
             self.display.print_status("all inputs have succeeded before")

@@ -181,7 +181,7 @@ def test_a_pipeline_gives_snakemakes_files_also_after_a_correction(way, tmp_path
     summing = ("sh", "sum.sh", "raw/{name}.txt", "{size}", "sums/{name}.csv")
     plan, _ = way.submit(Order(("sh", "list.sh")))
     sums, text = way.submit(Order(summing, "plan.csv"), [plan])
-    assert "needs your node to be on" in text
+    assert "must be on then" in text
     count, _ = way.submit(Order(("sh", "count.sh")), [plan])
     report, _ = way.submit(Order(("sh", "report.sh")), [sums, count])
     way.advance()
@@ -256,3 +256,51 @@ def test_new_inputs_wait_while_the_only_seller_is_avoided(night, way):
     way.advance()
     way.fetch(sweep)
     assert sorted(path.name for path in way.folder.glob("*.csv")) == ["a.csv", "b.csv"]
+
+
+def test_a_follower_that_ends_without_its_inputs_has_failed(night, way):
+    first, _ = way.submit(script("echo a >names.txt"))
+    sweep, _ = way.submit(Order(("touch", "{}.csv"), "names.txt"), [first], avoided="two")
+    night.lab.type("one", "job", "cancel", sweep[:12])
+    wait_until(lambda: way.show(sweep)["state"] != "running", "its end", 60)
+    assert way.show(sweep)["state"] == "failed"
+
+
+def test_a_large_table_replaces_another_at_one_seller(way):
+    (way.folder / "names.txt").write_text("\n".join(map(str, range(6_000))))
+    first, _ = way.submit(script("seq 10001 16000 >names.txt"), avoided="two")
+    sweep, _ = way.submit(Order(("sh", "-c", "echo {}; sleep 600"), "names.txt"), [first], "two")
+    way.user.type("job", "cancel", *way.blockers)
+    way.blockers.clear()
+    logs = "job", "logs", sweep, "--input", "1"
+    wait_until(lambda: way.user.start(*logs).communicate()[0] == b"10001\n", "its start", 180)
+
+
+def test_a_resume_without_runs_can_be_fetched(way):
+    (way.folder / "names.txt").write_text("a\n")
+    order = Order(("touch", "{}.csv"), "names.txt", resumes=True)
+    for _ in range(2):
+        job, _ = way.submit(order)
+        way.advance()
+        text = way.user.type("job", "fetch", job)[1]
+    assert "all inputs had succeeded before" in text
+
+
+def test_a_summary_has_the_files_of_each_fetched_job(way):
+    first, _ = way.submit(script("touch a.csv b.csv"))
+    second, _ = way.submit(script("rm a.csv; touch c.csv"), [first])
+    assert "it has not begun: it waits for job" in way.user.type("job", "fetch", second)[1]
+    way.advance()
+    summary = json.loads(way.user.type("job", "fetch", second, "--json")[0])
+    assert (summary["arrived"], summary["deleted"]) == (["b.csv", "c.csv"], ["a.csv"])
+
+
+def test_an_input_whose_deletion_is_held_is_named_as_that(way):
+    for name in "ab":
+        (way.folder / f"{name}.txt").write_text(name)
+    first, _ = way.submit(script("rm a.txt"))
+    way.advance()
+    way.fetch(first)
+    words = "exec", "-y", "--on", way.show(first)["command"]["seller"], "--detach", "--after", first
+    words += "--each", "*.txt", "--", "cat", "{}"
+    assert b"has deleted a.txt, and that change is held" in way.user.start(*words).communicate()[1]

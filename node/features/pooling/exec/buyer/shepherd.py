@@ -242,14 +242,23 @@ class Shepherd:
                 self._unanswered.discard(array)
                 if not sweep.note_withdrawn(array, set(response.runs)):
                     self.views[array].gives_none_until_s = trio.current_time() + REST_SECONDS / 4
-        if array.unsent and not sweep.is_attended:  # else the command sends them, with their files
+        await self._disown(array)
+        # An attending command sends its inputs itself, with their files.
+        if array.unsent and not sweep.is_attended and len(array.disowned) <= 1:
             await self._send_inputs(array)
-        # A closed array ends with its last run, so its new inputs must be there first.
-        awaits_new = bool(array.unsent or (sweep.unplaced and len(sweep.arrays) == 1))
-        if (runs := tuple(array.disowned[:MEMBERS_AT_ONCE])) and not awaits_new:
+            await self._disown(array)
+
+    async def _disown(self, array: Array) -> None:
+        """Withdraw replaced inputs, which take up the queue's room. A closed array ends with its
+        last run, so that one stays until the new inputs are there."""
+        sweep = self.sweep
+        may_take = array.takes_more and self.views[array].has_files is not False
+        awaits_new = array.unsent or (may_take and sweep.unplaced and len(sweep.arrays) == 1)
+        kept = 1 if awaits_new else 0
+        if runs := tuple(array.disowned[kept : kept + MEMBERS_AT_ONCE]):
             await self.save()
             if isinstance(await self._ask(array.seller, Withdraw(runs)), Withdrawn):
-                del array.disowned[: len(runs)]
+                del array.disowned[kept : kept + len(runs)]
 
     async def _send_inputs(self, array: Array) -> None:
         sweep = self.sweep

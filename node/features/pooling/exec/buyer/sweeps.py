@@ -209,12 +209,17 @@ class Sweeps:
 
     def _report(self, sweep: SweepRecord, job: Job) -> None:
         record = job.record
-        copy = b"" if record.is_fetched else msgspec.msgpack.encode(sweep.freeze())
+        # No backup holds a chain, so a restored node must cancel a follower that still waited.
+        is_restorable = not (record.is_fetched or sweep.awaits_inputs or job.chain_state)
+        copy = msgspec.msgpack.encode(sweep.freeze()) if is_restorable else b""
         if copy != record.sweep:
             record.sweep = copy
             self._jobs.save(job)
         done, failed = sweep.count_results()
         skipped = max(0, (record.total or 0) - sweep.count)
+        if sweep.has_ended and sweep.awaits_inputs:
+            failed = max(failed, 1)
+            sweep.reason = sweep.reason or "it has ended before it had its inputs"
         if record.is_cancelled:  # cancelled inputs do not count as failed
             failed = record.report.failed or 0
         report = replace(
@@ -267,6 +272,10 @@ class Sweeps:
         """
         shepherd = self._shepherds[job.record.id]
         sweep = shepherd.sweep
+        # A fetch names the results by this list, so it must be stored before the inputs change.
+        job.record.inherited_inputs = zlib.compress(msgspec.msgpack.encode(commands))
+        self._jobs.save(job)
+        await self._jobs.flush()
         await self._save(shepherd)
         stored = await self._store.read(("inputs", b"", sweep.job))
         former = msgspec.msgpack.decode(stored, type=list[SweepInput])
@@ -286,10 +295,9 @@ class Sweeps:
             pinned = {index: arrays[x.seller] for index, x in enumerate(inputs) if not x.may_move}
             sweep.batch_size = _choose_batch_size(inputs)
             sweep.replace_inputs(len(inputs), pinned)
-            encoded = msgspec.msgpack.encode(inputs)
-            self._store.put(("inputs", b"", sweep.job), encoded)
-            job.record.inherited_inputs = zlib.compress(encoded)
+            self._store.put(("inputs", b"", sweep.job), msgspec.msgpack.encode(inputs))
         sweep.awaits_inputs = False
+        self._store.put(make_key(sweep), sweep)  # in one transaction with its inputs
         job.record.report = replace(job.record.report, total=len(inputs))
         self._jobs.save(job)
         await self._jobs.flush()
