@@ -132,6 +132,7 @@ class Bubblewrap:
                 "sources": layout.sources,
                 "overlays": layout.overlays,
                 "fillings": layout.fillings,
+                "layers": layout.layers,
                 "files_max": spec.limits.files_max,
                 "file_bytes_max": spec.limits.file_bytes_max,
             }

@@ -18,6 +18,8 @@ TRY_FUSE = "--try-fuse"
 """With this argument and a folder, the script only tries to mount with FUSE."""
 TRY_FILLING = "--try-filling"
 """With this argument and four folders, the script only tries to mount a writable overlay."""
+TRY_LAYER = "--try-layer"
+"""Likewise, for a writable overlay that is discarded after its use."""
 FUSE_DEVICE = "/dev/fuse"
 _CLONE_NEWNS = 0x20000
 _CLONE_NEWUSER = 0x10000000
@@ -78,14 +80,20 @@ def _overlay(source: str, empty: str) -> None:
         os.close(layer)
 
 
-def _fill(lower: str, upper: str, work: str, merged: str) -> None:
+def _fill(lower: str, upper: str, work: str, merged: str, *, more: bytes = b"") -> None:
     """Show `lower` at the folder `merged`. All changes go to `upper`."""
     layers = [os.open(path, os.O_PATH) for path in (lower, upper, work)]
     options = b"lowerdir=/proc/self/fd/%d,upperdir=/proc/self/fd/%d,workdir=/proc/self/fd/%d"
     # With `userxattr`, the kernel follows no redirection that an earlier run has left in `upper`.
-    _mount("overlay", merged, _MS_NOSUID_NODEV, b"overlay", options % tuple(layers) + b",userxattr")
+    options = options % tuple(layers) + b",userxattr" + more
+    _mount("overlay", merged, _MS_NOSUID_NODEV, b"overlay", options)
     for layer in layers:
         os.close(layer)
+
+
+def _mount_layer(lower: str, upper: str, work: str, merged: str) -> None:
+    """Without `volatile`, the overlay's end would wait until the whole disk is synced."""
+    _fill(lower, upper, work, merged, more=b",volatile")
 
 
 def _mount_fuse(folder: str) -> int:
@@ -190,7 +198,7 @@ def _launch() -> None:
     # bubblewrap stays as process 1, so a command could change a file of this user by /proc/1/exe.
     program = plan["command"][0]
     is_exposed = not plan["owner"] and os.stat(program).st_uid == os.geteuid()
-    if plan["owner"] or plan["overlays"] or plan["fillings"] or plan["fuse"] or is_exposed:
+    if is_exposed or any(plan[key] for key in ("owner", "overlays", "fillings", "layers", "fuse")):
         _unshare_mounts()
     if plan["fuse"]:
         _hand_over_fuse(*plan["fuse"])
@@ -200,6 +208,8 @@ def _launch() -> None:
         _overlay(source, empty)
     for folders in plan["fillings"]:
         _fill(*folders)
+    for folders in plan["layers"]:
+        _mount_layer(*folders)
     if plan["owner"]:
         user, group = plan["owner"]
         _stage(plan["sources"])
@@ -223,6 +233,9 @@ if __name__ == "__main__":
         elif sys.argv[1] == TRY_FILLING:
             _unshare_mounts()
             _fill(*sys.argv[2:])
+        elif sys.argv[1] == TRY_LAYER:
+            _unshare_mounts()
+            _mount_layer(*sys.argv[2:])
         elif sys.argv[1] == TRY_FUSE:
             _unshare_mounts()
             _mount_fuse(sys.argv[2])

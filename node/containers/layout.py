@@ -28,6 +28,7 @@ from node.containers.spec import (
     START_SCRIPT,
     STEPS_FOLDER,
     BuyerSystem,
+    Layer,
     Mount,
     Spec,
     get_container_uid_gid,
@@ -66,11 +67,18 @@ class Layout:
         self.unshielded: list[Mount] = []
         """The granted folders without an overlay, which must be watched for sockets and pipes."""
         self.temporary = [spec.scratch / name for name in _TEMPORARY]
+        """The folders that last only as long as the container, and count towards its quota."""
+        self.temporary += [layer.upper for layer in spec.layers]
         self.devices = gpus.list_devices(spec.gpus)
         self.fuse_folder = ""
         """Where the launcher mounts the parts of a buyer's system that have not fully arrived."""
         self.fillings: list[tuple[str, ...]] = []
         """The writable overlays. Each has a lower, an upper, a work folder, and its own place."""
+        self.layers = [
+            (str(x.mount.source.resolve()), str(x.upper), str(x.work), str(x.merged))
+            for x in spec.layers
+        ]
+        """The overlays over environments, in the same form."""
         self._image_source = ""
         """The image's folder, as the launcher finds it."""
         self._installations: dict[Mount, Tree] = {}
@@ -217,9 +225,9 @@ class Layout:
     def _add_folders(self, hidden: list[str], cleanup: ExitStack) -> None:
         """Mount the temporary folders and the buyer's, each before those inside it."""
         spec = self._spec
-        for folder in self.temporary:
-            folder.mkdir()
-        writable = [Mount(folder, _TEMPORARY[folder.name]) for folder in self.temporary]
+        writable = [Mount(spec.scratch / name, target) for name, target in _TEMPORARY.items()]
+        for mount in writable:
+            mount.source.mkdir()
         writable += [Mount(spec.folder, spec.path), *spec.caches]
         for mount in writable:
             chown_to_container(mount.source)
@@ -245,6 +253,8 @@ class Layout:
                 self._bind_filled(mount)
             elif mount in spec.granted_folders:
                 self._bind_granted(mount)
+            elif layer := _find_layer(spec, mount):
+                self._bind_layered(mount, layer)
             else:
                 self._bind("--bind" if mount in writable else "--ro-bind", mount)
 
@@ -264,6 +274,12 @@ class Layout:
         self.fillings.append((lower, *map(str, (mount.source.resolve(), work, merged))))
         self._bind("--bind", Mount(merged, mount.target))
 
+    def _bind_layered(self, mount: Mount, layer: Layer) -> None:
+        """A further mount of a part of the environment, such as its `bin`, shows the layer too."""
+        source = layer.merged / mount.source.relative_to(layer.mount.source)
+        source.mkdir(parents=True, exist_ok=True)  # it stands in until the launcher has mounted
+        self._bind("--bind", Mount(source, mount.target))
+
     def _bind_granted(self, mount: Mount) -> None:
         source = mount.source.resolve(strict=True)
         overlay = self._spec.scratch.resolve() / f"overlay-{len(self.overlays)}"
@@ -280,6 +296,10 @@ class Layout:
 def _write(path: Path, content: bytes) -> None:
     path.write_bytes(content)
     path.chmod(0o644)
+
+
+def _find_layer(spec: Spec, mount: Mount) -> Layer | None:
+    return next((x for x in spec.layers if mount.source.is_relative_to(x.mount.source)), None)
 
 
 def _list_mounts(spec: Spec) -> list[Mount]:

@@ -27,6 +27,15 @@ class Mount(NamedTuple):
     target: str
 
 
+class Layer(NamedTuple):
+    """The folders of an overlay that makes `mount` writable. All changes go to `upper`."""
+
+    mount: Mount
+    upper: Path
+    work: Path
+    merged: Path
+
+
 class ShownPart(NamedTuple):
     """A hostile part of a buyer's system. Without a `source` on the disk, FUSE serves it."""
 
@@ -101,6 +110,8 @@ class Spec:
     filled: Collection[str] = ()
     """The targets of those `caches` in which the image's files at the same path appear, too."""
     mounts: Sequence[Mount] = ()
+    layers: Sequence[Layer] = ()
+    """They make some of `mounts` writable, count towards `disk_bytes`, and serve only once."""
     granted_folders: Collection[Mount] = ()
     """Those of `mounts` in which the owner's programs may have sockets and named pipes."""
     cores: int

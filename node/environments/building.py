@@ -30,7 +30,7 @@ from econode.project.target import Target
 from econode.selling.calling import RunFailed
 from node.containers.spec import SYSTEM_PATH, Grants, Mount, has_program
 from node.environments import conda, prefixes, pythons
-from node.environments.bytecode import Compiler, map_bytecode_names, name_bytecode
+from node.environments.bytecode import Compiler, is_compiled, map_bytecode_names, name_bytecode
 from node.environments.index_survey import IndexSurvey
 from node.environments.processor import name_microarchitecture
 from node.home.config import Config
@@ -45,11 +45,20 @@ MISSING_WHEELS_MAX = 4_096
 _MISSING_WHEEL_RETRY_SECONDS = 600.0
 
 
+class Prefix(NamedTuple):
+    """The top folder of an environment, and whether its bytecode is still being added."""
+
+    mount: Mount
+    is_compiling: bool
+
+
 class PreparedEnvironment(NamedTuple):
     """The mounts and the variables that give a container an environment."""
 
     mounts: list[Mount]
     variables: dict[str, str]
+    prefixes: tuple[Prefix, ...] = ()
+    """Those of `mounts` into which packages are installed."""
 
     def add_tools(self, tools: "PreparedEnvironment") -> "PreparedEnvironment":
         """Put the programs of `tools` between this environment's and the system's."""
@@ -58,7 +67,8 @@ class PreparedEnvironment(NamedTuple):
             variables["PATH"] = self.variables.get("PATH", SYSTEM_PATH).replace(
                 SYSTEM_PATH, tools.variables["PATH"]
             )
-        return PreparedEnvironment([*self.mounts, *tools.mounts], variables)
+        mounts = [*self.mounts, *tools.mounts]
+        return PreparedEnvironment(mounts, variables, self.prefixes + tools.prefixes)
 
     def move_into(self, system: System) -> "PreparedEnvironment":
         """Use the PATH of a buyer's system, whose folders of programs need no aliases."""
@@ -66,7 +76,7 @@ class PreparedEnvironment(NamedTuple):
         path = self.variables.get("PATH", SYSTEM_PATH).replace(SYSTEM_PATH, search_path)
         folders = search_path.split(":")
         mounts = [mount for mount in self.mounts if mount.target not in folders]
-        return PreparedEnvironment(mounts, self.variables | {"PATH": path})
+        return PreparedEnvironment(mounts, self.variables | {"PATH": path}, self.prefixes)
 
 
 class _Request(NamedTuple):
@@ -333,7 +343,8 @@ class Builder:
         if environment.aliases:
             # A Python that starts from an alias folder finds the packages in its user site.
             variables["PYTHONUSERBASE"] = environment.prefix
-        return PreparedEnvironment(mounts, environment.variables | variables)
+        prefix = Prefix(mounts[0], not is_compiled(root))
+        return PreparedEnvironment(mounts, environment.variables | variables, (prefix,))
 
     async def _prepare_conda(self, request: _Request, path: str) -> PreparedEnvironment:
         environment = request.wanted
@@ -356,4 +367,5 @@ class Builder:
         await self._compiler.request_conda(root, environment.prefix)
         mounts = [Mount(root / "prefix", environment.prefix)]
         _add_aliases(mounts, root / "inputs/bin", environment, path)
-        return PreparedEnvironment(mounts, conda.read_variables(root) | environment.variables)
+        variables = conda.read_variables(root) | environment.variables
+        return PreparedEnvironment(mounts, variables, (Prefix(mounts[0], not is_compiled(root)),))

@@ -45,6 +45,11 @@ def name_bytecode(name: str) -> str:
     return hashlib.sha256(f"bytecode {name}".encode()).hexdigest()
 
 
+def is_compiled(root: Path) -> bool:
+    """Whether the environment in the cache's folder `root` has all the bytecode that it gets."""
+    return (root / "compiled").exists()
+
+
 class Compiler:
     """Compiles one environment at a time."""
 
@@ -66,7 +71,7 @@ class Compiler:
             await self._request(root, partial(self._compile_conda, root, prefix))
 
     async def _request(self, root: Path, compile_all: Callable[[], Awaitable[None]]) -> None:
-        if (root / "compiled").exists():
+        if is_compiled(root):
             return
         if root not in self._jobs:
             if len(self._jobs) == WAITING_MAX:

@@ -35,6 +35,7 @@ from node.containers.spec import Grants, Mount, Spec
 from node.environments.building import Builder, PreparedEnvironment
 from node.environments.processor import digest_features
 from node.features.joining.router.outside import OutsideWatch
+from node.features.pooling.exec.seller.package_layers import add_layers
 from node.features.pooling.exec.seller.preparation import Workspace, list_variables
 from node.features.pooling.exec.seller.rights import LOST_MACHINE, ContainerRights
 from node.features.pooling.exec.seller.steps.step_requests import StepServer
@@ -225,9 +226,10 @@ class CommandRunner:
                 if order.is_checked:  # the command may change the order
                     trees = [spec.folder, *(mount.source for mount in shared)]
                     listing = await _to_thread(digest_listing_order, trees, spec.scratch.parent)
-                self._stop_if_revoked(attempt)
-                await self._record_start(run, spec)
-                return _add_listing(await self._run_container(attempt, order, spec), listing)
+                async with add_layers(spec, prepared, run.warn) as spec:
+                    self._stop_if_revoked(attempt)
+                    await self._record_start(run, spec)
+                    return _add_listing(await self._run_container(attempt, order, spec), listing)
 
     def _make_spec(
         self,

@@ -1,0 +1,134 @@
+"""Packages that a workspace installs, on a network that `up` and `join` have made."""
+
+import ensurepip
+import os
+import shutil
+import subprocess
+import sysconfig
+import venv
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from devnet.bench.jobs.lab import Lab
+from econode.machine.package_index import find_uv
+from econode.workspace import Workspace
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.exec.test_interfaces_on_nodes import _as_the_user  # noqa: F401
+from tests.features.exec.test_on_nodes import user  # noqa: F401
+from tests.features.exec.test_workspaces_on_nodes import sh
+from tests.features.native.wheels import write_wheel
+from tests.waiting import wait_until
+
+# ruff: noqa: F811 (the fixture `user`)
+INSTALLERS = {
+    "pip": ("python pip.whl/pip install --no-index", "python pip.whl/pip uninstall -y"),
+    "uv": ("{uv} pip install --offline --no-index", "{uv} pip uninstall"),
+}
+SHOW = "for x in old gone new; do $x 2>/dev/null || command -v $x || echo none; done | xargs"
+UNTOUCHED = "1.0 1.0 none\n"
+
+
+def write_package(folder, name, version):
+    """A package whose console script prints its version."""
+    files = {
+        f"{name}/__init__.py": "",
+        f"{name}/inner/__init__.py": f"def main(): print({version!r})\n",
+        f"{name}-{version}.dist-info/entry_points.txt": (
+            f"[console_scripts]\n{name} = {name}.inner:main\n"
+        ),
+    }
+    return write_wheel(folder, name, version, files)
+
+
+@pytest.fixture(scope="module")
+def lab(tmp_path_factory):
+    index = tmp_path_factory.mktemp("index")
+    wheels = [write_package(index, name, "1.0") for name in ("old", "gone")]
+    settings = index / "uv.toml"
+    settings.write_text(f'offline = true\nno-index = true\nfind-links = ["{index}"]\n')
+    variables = {"ECONODE_AGENT_WORKERS": "4", "ECONODE_AGENT_CORES": "4"}
+    with pytest.MonkeyPatch.context() as patch:
+        for name in [name for name in os.environ if name.startswith(("UV_", "PIP_"))]:
+            patch.delenv(name)
+        patch.setenv("UV_CONFIG_FILE", str(settings))
+        with closing(Lab(tmp_path_factory.mktemp("pair"), ["buyer", "seller"], variables)) as lab:
+            lab.pair()
+            venv.create(home := lab.folder / "environment", symlinks=True)
+            install = [find_uv(), "pip", "install", "--no-cache", "--python", home, "old", "gone"]
+            subprocess.run(install, check=True, cwd=wheels[0].parent)
+            yield lab
+
+
+def copy_pip(folder):
+    places = Path(ensurepip.__file__).parent / "_bundled", sysconfig.get_config_var("WHEEL_PKG_DIR")
+    wheels = [x for place in filter(None, places) for x in Path(place).glob("pip-*.whl")]
+    if not wheels:
+        pytest.skip("this Python has no wheel of pip")
+    shutil.copy(wheels[0], folder / "pip.whl")
+
+
+def list_versions(*folders):
+    """Any change of a file, or of its owner or mode, changes its time here."""
+    return {path: path.lstat().st_ctime_ns for folder in folders for path in folder.rglob("*")}
+
+
+def run(space, line):
+    done = sh(space, line)
+    assert done.returncode == 0, done.stderr
+    assert (done.summary.arrived, done.summary.held) == ([], {})
+    return done.stdout
+
+
+@pytest.mark.parametrize("installer", INSTALLERS)
+def test_packages_last_in_their_workspace_and_nowhere_else(lab, user, installer):
+    uv = os.path.realpath(find_uv())
+    install, uninstall = (line.format(uv=uv) for line in INSTALLERS[installer])
+    if installer == "pip":
+        copy_pip(user.folder)
+    old, new = (write_package(user.folder, name, "2.0").name for name in ("old", "new"))
+    assert user.sh(SHOW)[0] == UNTOUCHED
+    seller = lab.folder / "seller"
+    wait_until(lambda: list(seller.glob("native/environments/*/*/compiled")), "bytecode", 60)
+    kept = lab.folder / "environment", *seller.glob("native/environments/*/*/prefix")
+    before = list_versions(*kept)
+    with Workspace(yes=True, cores=1, include=[uv] if installer == "uv" else []) as space:
+        run(space, f"{install} {new}")
+        assert run(space, SHOW) == "1.0 1.0 2.0\n"
+        run(space, f"{install} --upgrade {old}")
+        run(space, f"{uninstall} gone")
+        assert run(space, SHOW) == "2.0 none 2.0\n"
+        assert "No module named 'gone'" in sh(space, "python -c 'import gone'").stderr
+        with Workspace(yes=True, cores=1) as second:
+            assert run(second, SHOW) == UNTOUCHED
+        assert user.sh(SHOW)[0] == UNTOUCHED
+        assert "Read-only" in user.sh("touch $VIRTUAL_ENV/a", code=1)[1]
+        run(space, f"{uninstall} old new")
+        assert run(space, SHOW) == "none none none\n"
+        assert list(seller.glob("scratch/*-layers"))
+    wait_until(lambda: not list(seller.glob("scratch/*-layers")), "the layer's removal", 60)
+    assert list_versions(*kept) == before
+
+
+def test_an_environment_inside_the_project_never_comes_home(user, monkeypatch):
+    venv.create(home := user.folder / ".venv", symlinks=True)
+    monkeypatch.setenv("VIRTUAL_ENV", str(home))
+    monkeypatch.setenv("PATH", f"{home}/bin:{os.defpath}")
+    copy_pip(user.folder)
+    wheel = write_package(user.folder, "new", "2.0").name
+    before = list_versions(home)
+    with Workspace(yes=True, cores=1, outputs=["."]) as space:
+        run(space, f"{INSTALLERS['pip'][0]} {wheel}")
+        assert run(space, ".venv/bin/new") == "2.0\n"
+    assert list_versions(home) == before
+
+
+def test_node_modules_is_a_writable_copy(user):
+    (module := user.folder / "node_modules/a/index.js").parent.mkdir(parents=True)
+    module.write_text("1\n")
+    (user.folder / "package.json").write_text("{}")
+    with Workspace(yes=True, cores=1, include=["node_modules"]) as space:
+        sh(space, "cd node_modules; echo 2 >a/index.js; cp -r a b", check=True)
+        assert sh(space, "cat node_modules/*/index.js").stdout == "2\n2\n"
+    assert (module.read_text(), os.listdir(module.parents[1])) == ("1\n", ["a"])
