@@ -1,6 +1,7 @@
 """Packages that a workspace installs, on a network that `up` and `join` have made."""
 
 import ensurepip
+import json
 import os
 import shutil
 import subprocess
@@ -12,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from devnet.bench.jobs.lab import Lab
+from devnet.conda_channel import publish
 from econode.machine.package_index import find_uv
 from econode.workspace import Workspace
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
@@ -45,7 +47,8 @@ def write_package(folder, name, version):
 @pytest.fixture(scope="module")
 def lab(tmp_path_factory):
     index = tmp_path_factory.mktemp("index")
-    wheels = [write_package(index, name, "1.0") for name in ("old", "gone")]
+    for name in ("old", "gone"):
+        write_package(index, name, "1.0")
     settings = index / "uv.toml"
     settings.write_text(f'offline = true\nno-index = true\nfind-links = ["{index}"]\n')
     variables = {"ECONODE_AGENT_WORKERS": "4", "ECONODE_AGENT_CORES": "4"}
@@ -53,19 +56,26 @@ def lab(tmp_path_factory):
         for name in [name for name in os.environ if name.startswith(("UV_", "PIP_"))]:
             patch.delenv(name)
         patch.setenv("UV_CONFIG_FILE", str(settings))
+        patch.setenv("UV_CACHE_DIR", str(tmp_path_factory.mktemp("uv")))
+        patch.setenv("CONDA_CHANNEL_ALIAS", index.as_uri())
         with closing(Lab(tmp_path_factory.mktemp("pair"), ["buyer", "seller"], variables)) as lab:
             lab.pair()
             venv.create(home := lab.folder / "environment", symlinks=True)
             install = [find_uv(), "pip", "install", "--no-cache", "--python", home, "old", "gone"]
-            subprocess.run(install, check=True, cwd=wheels[0].parent)
+            subprocess.run(install, check=True, cwd=index)
+            lab.index = index
             yield lab
+
+
+@pytest.fixture(autouse=True)
+def _use_the_local_index(user):
+    user.variables |= {name: os.environ[name] for name in ("UV_CONFIG_FILE", "UV_CACHE_DIR")}
 
 
 def copy_pip(folder):
     places = Path(ensurepip.__file__).parent / "_bundled", sysconfig.get_config_var("WHEEL_PKG_DIR")
     wheels = [x for place in filter(None, places) for x in Path(place).glob("pip-*.whl")]
-    if not wheels:
-        pytest.skip("this Python has no wheel of pip")
+    assert wheels, "this Python has no wheel of pip; install python3-venv"
     shutil.copy(wheels[0], folder / "pip.whl")
 
 
@@ -122,6 +132,20 @@ def test_an_environment_inside_the_project_never_comes_home(user, monkeypatch):
         run(space, f"{INSTALLERS['pip'][0]} {wheel}")
         assert run(space, ".venv/bin/new") == "2.0\n"
     assert list_versions(home) == before
+
+
+def test_a_conda_environment_gets_a_layer_too(lab, user, tmp_path, monkeypatch):
+    about = publish(lab.index / "conda-forge", "hello", "1", {"bin/hello": b"#!/bin/sh\necho 1\n"})
+    (record := tmp_path / "conda/conda-meta/hello.json").parent.mkdir(parents=True)
+    record.write_text(json.dumps(about))
+    monkeypatch.delenv("VIRTUAL_ENV")
+    monkeypatch.setenv("CONDA_PREFIX", str(tmp_path / "conda"))
+    monkeypatch.setenv("PATH", f"{tmp_path}/conda/bin:{os.defpath}")
+    with Workspace(yes=True, cores=1) as space:
+        run(space, "cd $CONDA_PREFIX/bin && echo echo 2 >>hello && cp hello again")
+        assert run(space, "hello; again") == "1\n2\n1\n2\n"
+        with Workspace(yes=True, cores=1) as second:
+            assert run(second, "hello; command -v again || :") == "1\n"
 
 
 def test_node_modules_is_a_writable_copy(user):
