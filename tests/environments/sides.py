@@ -77,6 +77,7 @@ class Seller:
     async def run(self, description, script, tools=b""):
         """The lines that a shell script prints in the environment."""
         async with self.hold(description) as prepared, self.hold(tools) as brought:
+            environment = prepared.add_tools(brought)
             spec = Spec(
                 argv=["sh", "-ec", script],
                 folder=self.copy,
@@ -87,7 +88,8 @@ class Seller:
                 disk_bytes=1 << 30,
                 limits=Limits(),
                 priority=NORMAL,
-                **prepared.add_tools(brought)._asdict(),
+                mounts=environment.mounts,
+                variables=environment.variables,
             )
             with (self.home / "output").open("w+") as file:
                 async with open_container(spec, *[file.fileno()] * 3) as container:
