@@ -41,7 +41,7 @@ class Display:
     def __init__(
         self, print_line: Callable[[str], None], interface: Interface = Interface.CLI
     ) -> None:
-        self._interface = interface
+        self.interface = interface
         self._print_line = print_line
         self.summary = Summary()
         self.lock = threading.RLock()
@@ -97,7 +97,7 @@ class Display:
             _write_all(stream, data)
 
     def word(self, text: Text) -> str:
-        return word_text(self._interface, text)
+        return word_text(self.interface, text)
 
     def print_status(self, message: Text) -> None:
         text = self.word(message)

@@ -21,6 +21,8 @@ from econode.formats.commands.manifest import (
 
 UNFETCHED_TOPIC = "job unfetched"
 """Lists the jobs whose results this folder still lacks, each with the id of its token."""
+WORKSPACE_KEY = b"workspace"
+_MCP_KEY = b"mcp"
 _ABANDONED = b"abandoned"
 _NAMED_BY_0_5 = b"named"
 
@@ -132,6 +134,24 @@ def load_baseline(history: History, job: str) -> Baseline:
         return Baseline(terms, {}, {}, is_delivered=True)
     overlay = msgspec.msgpack.decode(stored[b"overlay"], type=dict[bytes, Entry])
     return Baseline(terms, sent, overlay)
+
+
+def is_workspace(history: History, job: str) -> bool:
+    return history.get(f"job {job}", WORKSPACE_KEY) is not None
+
+
+def note_mcp_job(history: History, job: str) -> None:
+    history.put(f"job {job}", {_MCP_KEY: b"1"})
+
+
+def is_mcp_job(history: History, job: str) -> bool:
+    """Whether an agent has begun the job, so that it has none of the owner's variables."""
+    return bool(history.get(f"job {job}", _MCP_KEY))
+
+
+def name_bundled_topic(job: str) -> str:
+    """Has `digest_references` for each repository of a workspace, as of its last bundle."""
+    return f"job {job} bundled"
 
 
 def note_attendant(history: History, job: str) -> None:

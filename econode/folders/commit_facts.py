@@ -264,3 +264,15 @@ def read_work_tree(top: bytes, known: dict[bytes, WorkTree]) -> WorkTree:
         has_untracked_setting=values.get(b"status.showuntrackedfiles", b"normal") != b"normal",
     )
     return known[top]
+
+
+def list_tips(top: bytes) -> list[bytes]:
+    """The ids from which all commits of a repository can be reached. Raises UnknownCommit."""
+    (answer,) = _ask(top, "show-ref --head --hash")
+    return sorted(set(answer.output.split()))
+
+
+def read_author(top: bytes) -> tuple[bytes, bytes]:
+    """The user's name and address for commits; empty if unset. Raises UnknownCommit."""
+    name, address = _ask(top, "config user.name", "config user.email")
+    return name.output.strip(), address.output.strip()

@@ -14,12 +14,19 @@ import msgspec
 from msgspec.structs import replace
 
 from econode.folders import appending, times
+from econode.folders.baseline import is_workspace, name_bundled_topic
 from econode.folders.git_stand_in import SEND_HISTORY, read_unanswered
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults
 from econode.folders.judging import EmptyFate, Incoming, Judge, Run
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
 from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
+from econode.folders.sent_repositories import (
+    digest_references,
+    has_submodule_commits,
+    is_sent,
+    split_path,
+)
 from econode.folders.staging import Download, stage
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.build_state import find_environments
@@ -38,6 +45,8 @@ _DROPPED = "it is empty, yet tools would heed it, so it was not made here"
 _TOUCHED = "the run touched it; delete it if you do not take the held results"
 _NAMED_MAX = 8
 _GIT_STAYS = "changes to version control do not come back"
+_UNBUNDLED = "its latest commits are in no bundle, which only the end of a step makes"
+_SUBMODULE = "a submodule's commits do not come back"
 _REBUILT = "an environment that the run made works only there, so it does not come back"
 _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
@@ -65,7 +74,7 @@ class Delivery:
         placed = self._history.read(self._placed_topic)
         changes = self._add_undone(reported, placed)
         self._settled = {path: changes.pop(path) for path in settled}
-        changes = self._admit(changes)
+        changes = self._admit(self._drop_repositories(changes, reported))
         if not (changes or self._baseline.overlay):
             return
         changes = self._correct_times(changes)
@@ -125,6 +134,28 @@ class Delivery:
         for path in {*placed, *(held.entry.path for held in own)} - changes.keys():
             changes[path] = self._baseline.get_start(path)
         return changes
+
+    def _drop_repositories(
+        self, changes: dict[bytes, Entry], reported: Sequence[Entry]
+    ) -> dict[bytes, Entry]:
+        """git is a tool in a workspace, so its files are no lost results. Commits come bundled."""
+        sent, job = self._baseline.sent, self._run.job
+        if self._baseline.is_delivered or not is_workspace(self._history, job):
+            return changes
+        bundled = self._history.read(name_bundled_topic(job))
+        for git, digest in digest_references(reported, sent).items():
+            if bundled.get(git) != digest:
+                self.report.remarks[git] = _UNBUNDLED
+        kept = {}
+        for path, entry in changes.items():
+            git, _ = split_path(path)
+            if not git or (self._baseline.terms.is_git_stand_in(path) and not is_sent(git, sent)):
+                kept[path] = entry
+            elif not is_sent(git, sent):
+                self.report.remarks[git] = _GIT_STAYS
+            elif has_submodule_commits(path):
+                self.report.remarks[os.path.dirname(path)] = _SUBMODULE
+        return kept
 
     def _admit(self, changes: dict[bytes, Entry]) -> dict[bytes, Entry]:
         """Drop and report the changes that no seller may make."""

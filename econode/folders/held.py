@@ -151,6 +151,13 @@ class HeldResults:
         move_file(to_path(source), to_path(self._tree.locate(location)))
         return location
 
+    def replace_file(self, run: str, path: bytes, source: bytes) -> bytes:
+        """Like `put_file`, for a file of which only the latest version matters."""
+        location = self._make_run_folder(run) + path
+        if not self._tree.is_behind_link(location):
+            to_path(self._tree.locate(location)).unlink(missing_ok=True)
+        return self.put_file(run, path, source, is_inert=False)
+
     def _make_run_folder(self, run: str) -> bytes:
         folder = os.fsencode(f"{RESULTS_FOLDER}/{run}/")
         if self._tree.is_behind_link(folder):

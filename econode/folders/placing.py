@@ -97,6 +97,11 @@ def name_placed_topic(job: str, part: str = "") -> str:
     return f"job {job} {part} placed"
 
 
+def name_unexecutable_topic(job: str) -> str:
+    """The history's topic for the files that a job has delivered without their right to run."""
+    return f"job {job} unexecutable"
+
+
 class Placer:
     """Applies the changes of one job. The caller has the folder's lock. Methods raise OSError."""
 
@@ -104,6 +109,7 @@ class Placer:
         self._tree = tree
         self._history = tree.project.history
         self._topic = f"job {job} undo"
+        self._unexecutable_topic = name_unexecutable_topic(job)
         self._report = report
         self.placed: dict[bytes, bytes] = {}
         """The fingerprint of each path that has been written."""
@@ -227,6 +233,7 @@ class Placer:
             mode = (old_mode & 0o666) | (mode & EXECUTE_BITS)
         if mode & EXECUTE_BITS and not (step.may_execute or old_mode & EXECUTE_BITS):
             self._report.remarks[step.entry.path] = "it was not made executable; chmod +x does that"
+            self._history.put(self._unexecutable_topic, {step.entry.path: fingerprint(step.entry)})
             return mode & ~EXECUTE_BITS
         return mode
 

@@ -6,7 +6,7 @@ import tempfile
 
 import msgspec
 
-from econode.folders.baseline import load_terms
+from econode.folders.baseline import is_workspace, load_terms
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults, get_job
 from econode.folders.local_tree import LocalTree, fingerprint, is_folder
 from econode.folders.placing import Former, Placer, Report, Step, name_placed_topic
@@ -45,8 +45,9 @@ def undo(project: Project, job: str) -> Report:
         finally:
             history.put("delivered", {path: journal[path].delivered for path in placer.placed})
             history.forget(topic, placer.placed)
-            restored = {path: tree.read_fingerprint(path) for path in placer.placed}
-            history.put(name_placed_topic(job), restored)
+            if not is_workspace(history, job):  # whose next step takes the undo as an edit
+                restored = {path: tree.read_fingerprint(path) for path in placer.placed}
+                history.put(name_placed_topic(job), restored)
         _restore_held(project, job, report)
     return report
 

@@ -1,30 +1,49 @@
 """Keeps a project and its running workspace in step: edits go there, and results come back.
 
-Edits move the job's baseline, as they move the seller's. Results stay changes against that
-baseline, so a step delivers them as a `job fetch` of a running command would.
+`reconciling` decides what the edits are. They move the job's baseline, as they move the seller's.
+Results stay changes against that baseline, so a step delivers them as a `job fetch` would.
 
 Steps may come from several threads and programs. Callers hold `lock` from `plan` to `commit`, and
 during `deliver`.
 """
 
 import os
-from collections.abc import Collection, Sequence
+import stat
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 import msgspec
 
-from econode.folders.baseline import Baseline, GitView, load_baseline, load_terms, make_terms
+from econode.folders.baseline import (
+    WORKSPACE_KEY,
+    Baseline,
+    GitView,
+    load_baseline,
+    load_terms,
+    make_terms,
+)
 from econode.folders.chunking import Stamp, cut_bytes, make_stamp
+from econode.folders.commit_facts import UnknownCommit, list_tips
 from econode.folders.delivery import Delivery
 from econode.folders.git_stand_in import StandIns, list_repositories, make_stand_ins
 from econode.folders.held import Held, HeldResults
 from econode.folders.judging import Run
-from econode.folders.local_tree import fingerprint
-from econode.folders.placing import Report, name_placed_topic
+from econode.folders.local_tree import LocalTree, fingerprint
+from econode.folders.placing import Report, name_placed_topic, name_unexecutable_topic
 from econode.folders.project import LocalChunks, Project
+from econode.folders.reconciling import (
+    Common,
+    Home,
+    is_changed,
+    list_displaced,
+    list_replaced,
+    reconcile,
+)
 from econode.folders.scanning import Scan, scan_project
-from econode.folders.scope import Scope, is_within
+from econode.folders.scope import Scope
+from econode.folders.sent_repositories import is_sent, split_path
 from econode.folders.shipment import Shipment
 from econode.folders.staging import Download
 from econode.formats.commands.manifest import Entry, Kind, encode_manifest
@@ -33,7 +52,8 @@ from econode.project.filtering import Omission
 from econode.project.policy import Hold
 from econode.project.saved_models import name_set
 
-_KEY = b"workspace"
+_WATCHED = (Omission.SECRET, Omission.HIDDEN, Omission.OTHER_IMAGE)
+"""The user has not chosen to keep such files at home, so an edit of one is named."""
 _GIT_STATE = (b"HEAD", b"index", b"logs/HEAD", b"packed-refs", b"refs/tags")
 
 
@@ -50,28 +70,64 @@ class _Notes(msgspec.Struct):
     """The paths of edits that were sent, but not confirmed. The workspace may have any version."""
     turn: int = 0
     """Counts edits and deliveries. Changes that were collected in an earlier turn are stale."""
+    withheld_stamps: dict[bytes, Stamp] = {}
+    """Those of the files that stay at home, when the user was last told of each."""
+    tips: dict[bytes, list[bytes]] = {}
+    """For each `.git` that was sent, the commits that home had then."""
 
 
 @dataclass(frozen=True)
 class Edits:
-    """`withheld` has the paths that stay at home, and of which the user has not been told."""
+    """`withheld` has the paths that stay at home, and are new or edited since the last step."""
 
     entries: list[Entry]
     withheld: dict[bytes, Omission]
+    stale: list[bytes]
+    diverged: list[bytes]
     scan: Scan
+    common: Common
     git: StandIns
     git_stamps: list[Stamp] | None
-    pending: set[bytes]
-    """Those paths that an earlier step has left unconfirmed."""
+    withheld_stamps: dict[bytes, Stamp]
+
+
+class WorkspaceEnded(Problem):
+    """Its last files have come home."""
+
+
+class Displaced(NamedTuple):
+    """The workspace's versions that edits have replaced. Those without a `held` copy are `lost`."""
+
+    held: list[Held]
+    lost: set[bytes]
 
 
 def note_workspace(shipment: Shipment, job: str) -> None:
+    project, scan = shipment.project, shipment.scan
     notes = _Notes(shipment.scope, shipment.git.entries)
-    shipment.project.history.put(f"job {job}", {_KEY: msgspec.msgpack.encode(notes)})
+    notes.withheld_stamps = _stamp_withheld(project, scan)
+    notes.tips = _read_tips(project, scan.entries, scan)
+    project.history.put(f"job {job}", {WORKSPACE_KEY: msgspec.msgpack.encode(notes)})
 
 
-def is_workspace(project: Project, job: str) -> bool:
-    return project.history.get(f"job {job}", _KEY) is not None
+def _stamp_withheld(project: Project, scan: Scan) -> dict[bytes, Stamp]:
+    stamps = {}
+    for path in (path for path, why in scan.left.items() if why in _WATCHED):
+        with suppress(OSError):
+            if not stat.S_ISDIR((status := os.lstat(os.path.join(project.prefix, path))).st_mode):
+                stamps[path] = make_stamp(status)
+    return stamps
+
+
+def _read_tips(project: Project, paths: Iterable[bytes], scan: Scan) -> dict[bytes, list[bytes]]:
+    """The commits of each sent repository in which one of the `paths` lies."""
+    tips: dict[bytes, list[bytes]] = {}
+    for git in {split_path(path)[0] for path in paths}:
+        if is_sent(git, scan.entries):
+            tips[git] = []
+            with suppress(UnknownCommit):  # a bundle then has the whole history
+                tips[git] = list_tips(project.prefix + os.path.dirname(git))
+    return tips
 
 
 class WorkspaceFiles:
@@ -86,17 +142,20 @@ class WorkspaceFiles:
         return self._history.lock(f"steps-{self._job[:2]}")  # few names, as lock files stay
 
     def _load(self) -> _Notes:
-        stored = self._history.get(f"job {self._job}", _KEY) or b""
+        stored = self._history.get(f"job {self._job}", WORKSPACE_KEY) or b""
         return msgspec.msgpack.decode(stored, type=_Notes)
 
     def _save(self, notes: _Notes) -> None:
         notes.turn += 1
-        self._history.put(f"job {self._job}", {_KEY: msgspec.msgpack.encode(notes)})
+        self._history.put(f"job {self._job}", {WORKSPACE_KEY: msgspec.msgpack.encode(notes)})
 
     def read_position(self) -> tuple[int, bytes]:
         """The present turn, and the recipe of the changes that have been delivered."""
         notes = self._load()
         return notes.turn, notes.recipe
+
+    def read_tips(self) -> dict[bytes, list[bytes]]:
+        return self._load().tips
 
     def plan(self) -> Edits:
         """Find what has changed here since the workspace has last agreed with the project."""
@@ -104,34 +163,38 @@ class WorkspaceFiles:
         with self._history.lock_folder():
             scan = scan_project(self.project, notes.scope)
             baseline = load_baseline(self._history, self._job)
-            placed = self._history.read(name_placed_topic(self._job))
+            common = Common(
+                baseline.sent,
+                baseline.overlay,
+                self._history.read(name_placed_topic(self._job)),
+                self._history.read(name_unexecutable_topic(self._job)),
+                notes.pending - notes.git.keys(),
+            )
+            home = Home(scan.entries, self._read_withheld(scan, common))
         if baseline.is_delivered:
-            raise Problem("not-found", f"the workspace {self._job} has ended")
-        sent = baseline.sent
-        entries = [
-            entry
-            for path, entry in scan.entries.items()
-            if (entry != sent.get(path) or path in placed)
-            and _is_edit(entry, sent.get(path), placed.get(path))
-        ]
-        # A file that now stays at home, as a secret or by an ignore file, is not deleted there.
-        entries += [
-            Entry(path, Kind.DELETED)
-            for path in (sent.keys() | placed.keys()) - scan.entries.keys()
-            if placed.get(path) != b"" and not os.path.lexists(self.project.prefix + path)
-        ]
-        doubtful = notes.pending - {entry.path for entry in entries} - notes.git.keys()
-        entries += [scan.entries.get(path) or Entry(path, Kind.DELETED) for path in doubtful]
+            raise WorkspaceEnded("not-found", f"the workspace {self._job} has ended")
+        result = reconcile(home, notes.changes, common)
+        edits = {entry.path: entry for entry in result.edits}
         git = StandIns(notes.git)
         stamps = self._read_git_stamps(notes.scope, scan)
-        is_git_stale = entries or notes.pending or stamps is None or stamps != notes.git_stamps
+        is_git_stale = edits or notes.pending or stamps is None or stamps != notes.git_stamps
         if is_git_stale and baseline.terms.git_view is not GitView.NONE:
             git = make_stand_ins(notes.scope.root, scan, self._history, True, baseline.overlay)
-            known = {path: x for path, x in notes.git.items() if path not in notes.pending}
-            entries = [entry for entry in entries if entry.path not in git.entries]
-            entries += _compare_stand_ins(known, git.entries)
-        withheld = {x: scan.left[x] for x in scan.left.keys() - baseline.terms.withheld}
-        return Edits(entries, withheld, scan, git, stamps, notes.pending)
+            edits = {path: entry for path, entry in edits.items() if path not in git.entries}
+            # A real `.git` replaces its stand-ins.
+            edits = _compare_stand_ins(notes.git, git.entries, notes.pending) | edits
+        now = _stamp_withheld(self.project, scan)
+        edited = (path for path, stamp in now.items() if notes.withheld_stamps.get(path) != stamp)
+        news = {*edited, *(scan.left.keys() - baseline.terms.withheld)}.difference(result.stale)
+        withheld = {path: scan.left[path] for path in news}
+        found = result.stale, result.diverged
+        return Edits(list(edits.values()), withheld, *found, scan, common, git, stamps, now)
+
+    def _read_withheld(self, scan: Scan, common: Common) -> dict[bytes, bytes]:
+        """The fingerprints of the shared paths that still exist here, but now stay."""
+        tree = LocalTree(self.project, scan.links)
+        paths = (common.list_paths() | common.pending) - scan.entries.keys()
+        return {path: version for path in paths if (version := tree.read_fingerprint(path))}
 
     def _read_git_stamps(self, scope: Scope, scan: Scan) -> list[Stamp] | None:
         stamps = []
@@ -146,52 +209,64 @@ class WorkspaceFiles:
     def open_chunks(self, edits: Edits) -> LocalChunks:
         return LocalChunks(self.project.prefix, edits.entries, edits.scan.links, edits.git.chunks)
 
-    def note_sending(self, edits: Edits) -> None:
+    def note_sending(self, edits: Edits) -> set[bytes]:
+        """Returns what `note_refused` needs."""
+        notes = self._load()
+        earlier = notes.pending
         if edits.entries:
-            notes = self._load()
-            notes.pending = {entry.path for entry in edits.entries}
+            notes.pending = earlier | {entry.path for entry in edits.entries}
             self._save(notes)
+        return earlier
 
-    def note_refused(self, edits: Edits) -> None:
+    def note_refused(self, pending: set[bytes]) -> None:
         notes = self._load()
-        notes.pending = edits.pending
+        notes.pending = pending
         self._save(notes)
 
-    def commit(self, edits: Edits) -> list[Held]:
-        """Record that the workspace has taken the edits. Returns its versions that they replace."""
+    def commit(self, edits: Edits, unwritten: Collection[bytes]) -> Displaced:
+        """Record that the workspace has taken the edits. The `unwritten` ones stay pending."""
         notes = self._load()
-        if not (edits.entries or edits.withheld or edits.git_stamps != notes.git_stamps):
-            return []
-        paths = {entry.path for entry in edits.entries}
+        stamps = edits.git_stamps, edits.withheld_stamps
+        is_same = stamps == (notes.git_stamps, notes.withheld_stamps)
+        if is_same and not (edits.entries or edits.withheld or edits.stale):
+            return Displaced([], set())
+        written = {entry.path: entry for entry in edits.entries if entry.path not in unwritten}
         with self._history.lock_folder():
-            self._move_baseline(notes.scope, edits.scan, paths)
-            self._history.forget(name_placed_topic(self._job), paths)
-            replaced = self._set_aside(paths, f"{self._job}/{notes.turn}")
-        notes.changes = {x: entry for x, entry in notes.changes.items() if x not in paths}
+            self._move_baseline(notes.scope, edits.scan, written)
+            placed = list_replaced(edits.common.delivered, written)
+            self._history.forget(name_placed_topic(self._job), placed)
+            self._history.forget(name_unexecutable_topic(self._job), placed)
+            held = self._set_aside(written, f"{self._job}/{notes.turn}")
+        displaced = list_displaced(written, notes.changes, edits.common)
+        # The index and the like are no results, but a whole repository may have been one.
+        lost = {split_path(x)[0] or x for x in displaced if not _is_git_state(x, written)}
+        replaced = list_replaced(notes.changes, written)
+        notes.changes = {path: x for path, x in notes.changes.items() if path not in replaced}
         notes.recipe, _ = cut_bytes(encode_manifest(notes.changes.values()))
-        notes.pending = set()
-        notes.git = edits.git.entries
-        notes.git_stamps = edits.git_stamps
+        notes.pending -= written.keys()
+        unsettled = {path: notes.git[path] for path in notes.pending & notes.git.keys()}
+        notes.git = unsettled | edits.git.entries
+        notes.git_stamps, notes.withheld_stamps = stamps
+        notes.tips |= _read_tips(self.project, written, edits.scan)
         self._save(notes)
-        return replaced
+        return Displaced(held, lost - {each.entry.path for each in held})
 
-    def _move_baseline(self, scope: Scope, scan: Scan, edited: set[bytes]) -> None:
+    def _move_baseline(self, scope: Scope, scan: Scan, written: Mapping[bytes, Entry]) -> None:
         before = load_baseline(self._history, self._job)
-        sent = {path: entry for path, entry in before.sent.items() if path not in edited}
+        replaced = list_replaced({*before.sent, *before.overlay}, written)
+        sent = {path: entry for path, entry in before.sent.items() if path not in replaced}
         for path, entry in scan.entries.items():
-            if path in edited or (path in sent and not _is_edit(entry, sent[path], None)):
+            if path in written or (path in sent and not is_changed(entry, sent[path])):
                 sent[path] = entry
-        for path in edited - scan.entries.keys():  # a manifest has nothing below a missing folder
-            if path in before.sent and before.sent[path].kind is Kind.FOLDER:
-                sent = {x: entry for x, entry in sent.items() if not is_within(x, path)}
-        overlay = {path: entry for path, entry in before.overlay.items() if path not in edited}
+        overlay = {path: entry for path, entry in before.overlay.items() if path not in replaced}
         terms = make_terms(scope, scan, before.terms.may_replace_data, before.terms.git_view)
         replace(before, terms=terms, sent=sent, overlay=overlay).save(self._history, self._job)
 
-    def _set_aside(self, paths: Collection[bytes], run: str) -> list[Held]:
+    def _set_aside(self, written: Mapping[bytes, Entry], run: str) -> list[Held]:
         """Give held versions another run, so that the job's later deliveries leave them alone."""
         results = HeldResults(self.project)
-        own = [x for x in results.list_all() if x.run == self._job and x.entry.path in paths]
+        own = {x.entry.path: x for x in results.list_all() if x.run == self._job}
+        replaced = [own[path] for path in sorted(list_replaced(own, written))]
         kept = [
             msgspec.structs.replace(
                 held,
@@ -202,11 +277,12 @@ class WorkspaceFiles:
                 set_root=b"",
                 is_replaced_by_edit=True,
             )
-            for held in own
-            if held.entry.kind is Kind.FILE
+            for held in replaced
+            if held.entry.kind in (Kind.FILE, Kind.LINK) and results.exists(held)
+            if fingerprint(held.entry) != fingerprint(written.get(held.entry.path))
         ]
         results.save(kept)
-        results.drop(own)
+        results.drop(replaced)
         return kept
 
     def deliver(
@@ -240,15 +316,14 @@ def _may_join(path: bytes, set_root: bytes) -> bool:
     return path.startswith(set_root) or set_root == name_set(os.path.dirname(path))
 
 
-def _is_edit(entry: Entry, sent: Entry | None, delivered: bytes | None) -> bool:
-    if delivered is not None:
-        return fingerprint(entry) != delivered
-    if sent is None or (entry.kind, entry.content) != (sent.kind, sent.content):
-        return True
-    return bool((entry.mode ^ sent.mode) & 0o100)
+def _is_git_state(path: bytes, written: Mapping[bytes, Entry]) -> bool:
+    git, _ = split_path(path)
+    return bool(git) and (git not in written or written[git].kind is Kind.FOLDER)
 
 
-def _compare_stand_ins(before: dict[bytes, Entry], now: dict[bytes, Entry]) -> list[Entry]:
+def _compare_stand_ins(
+    before: Mapping[bytes, Entry], now: Mapping[bytes, Entry], pending: Collection[bytes]
+) -> dict[bytes, Entry]:
     gone = (path for path in before.keys() - now.keys() if before[path].kind is Kind.FILE)
-    changed = (entry for path, entry in now.items() if _is_edit(entry, before.get(path), None))
-    return [*changed, *(Entry(path, Kind.DELETED) for path in gone)]
+    changed = {x: y for x, y in now.items() if x in pending or is_changed(y, before.get(x))}
+    return changed | {path: Entry(path, Kind.DELETED) for path in gone}

@@ -19,7 +19,8 @@ _ITEM_CHARS_MAX = 500
 class CommandResult:
     """A command's state. `cost` is in credits. `stopped` says why Econode has ended it. Files that
     have `arrived` are in the folder. Those `held` wait for the owner, and those that `stayed_home`
-    were not sent. `check` has the verdict of a checked command."""
+    were not sent. `check` has the verdict of a checked command. Give `workspace` to the next
+    call that belongs in the same container."""
 
     job: str
     running: bool
@@ -35,6 +36,7 @@ class CommandResult:
     notes: list[str]
     failed_inputs: list[str]
     check: str
+    workspace: str = ""
 
 
 def describe(summary: Summary, output: str) -> CommandResult:

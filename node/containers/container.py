@@ -80,6 +80,9 @@ class Container:
         self.ended_programs: list[str] = []
         """The names of the processes that still ran when the command had exited."""
         self._usage = Usage(spec, processes)
+        self.ended_sessions = self._usage.ended_sessions
+        """Whoever tells the buyer of one removes it."""
+        self.is_killed = False
         self._threads = trio.CapacityLimiter(2)  # the node's other work must not delay a poll
         self._is_frozen = self._has_ended = False
         self._frozen_at_cpu_s: float | None = None
@@ -116,6 +119,7 @@ class Container:
             self._kill_all()
 
     def _kill_all(self) -> None:
+        self.is_killed = True
         self._processes.kill()
         if self._spec.supply is not None:
             # A process that waits for a file may not die until the server closes. That gives it an

@@ -56,7 +56,7 @@ class Shells:
         cleanup.callback(os.close, self._terminals)
         self._running: dict[int, Shell] = {}
         self._awaited: dict[bytes, Callable[[int], None]] = {}
-        self._is_over = False
+        self.is_over = False
 
     @property
     def has_terminals(self) -> bool:
@@ -68,7 +68,7 @@ class Shells:
             self._control.shutdown(socket.SHUT_WR)
 
     def _require_shell(self) -> None:
-        if self._is_over:
+        if self.is_over:
             raise OSError(0, "the command has ended the process that starts its shells")
 
     def start_script(
@@ -111,7 +111,7 @@ class Shells:
                 while await self._read_exit_codes():
                     await trio.sleep(_READ_PAUSE_SECONDS)
         finally:
-            self._is_over = True
+            self.is_over = True
             for number in list(self._running):
                 self._end(number, _KILLED)
             for name in [name for name in self._awaited if name.startswith(b"s")]:

@@ -40,10 +40,11 @@ class Step:
         self.exit_code: int | None = None
         self._has_ended = trio.Event()
         self.is_ready = trio.Event()
-        self._leader: int | None = None
+        self.leader: int | None = None
+        """The process whose session is the step."""
 
     def note_leader(self, pid: int) -> None:
-        self._leader = pid
+        self.leader = pid
         self.is_ready.set()
 
     def note_exit(self, exit_code: int) -> None:
@@ -53,9 +54,9 @@ class Step:
 
     def send_signal(self, number: int) -> None:
         """Signal the step's session. Programs such as `timeout` leave its process group."""
-        if self.exit_code is None and self._leader is not None:
+        if self.exit_code is None and self.leader is not None:
             with suppress(*PROCESS_GONE_ERRORS):
-                self._processes.signal_session(self._leader, number)
+                self._processes.signal_session(self.leader, number)
 
     async def wait(self) -> None:
         """Wait for the exit code, or take 137 if the step has killed the reporting shell."""
@@ -65,7 +66,7 @@ class Step:
                 await self._has_ended.wait()
                 return
             with suppress(*PROCESS_GONE_ERRORS):
-                checks_since_exit += self._leader not in self._processes.list_ids()
+                checks_since_exit += self.leader not in self._processes.list_ids()
             if checks_since_exit > _CHECKS_MAX:
                 self.note_exit(128 + signal.SIGKILL)
 
@@ -88,6 +89,7 @@ class Steps:
         try:
             yield folder
         finally:
+            folder.chmod(0o700)
             with trio.CancelScope(shield=True):
                 await trio.to_thread.run_sync(folders.remove, folder)
 
@@ -95,30 +97,24 @@ class Steps:
         """The command for `start`. A mistake in it thus shows before anything is done."""
         return encode_script(render_exec(self._spec, argv, variables))
 
-    async def start_writing(
-        self, files: Path, replaced: Collection[str], made: Collection[str]
-    ) -> Step:
-        """Copy a folder of `make_folder` over the project. The `replaced` paths go first with all
-        their content, and so do the files in the place of the folders `made`.
+    async def start_writing(self, files: Path, replaced: Collection[str]) -> Step:
+        """Remove the `replaced` paths, and copy a folder of `make_folder` over the project.
 
         The container does that itself, since its processes could lead the node's writes astray.
+        It does all that it can, and fails if anything is left.
         """
         spec = self._spec
-
-        def list_removals(paths: Collection[str], option: str) -> list[str]:
-            words = sorted(f"{spec.path}/{path}" for path in paths)
-            groups = (words[x : x + _PATHS_PER_LINE] for x in range(0, len(words), _PATHS_PER_LINE))
-            return [shlex.join([*name_program(spec, REMOVE), option, "--", *x]) for x in groups]
-
-        lines = [f"{line} 2>/dev/null" for line in list_removals(made, "-f")]  # it spares folders
-        lines += [f"{line} || exit" for line in list_removals(replaced, "-rf")]
+        remove = shlex.join([*name_program(spec, REMOVE), "-rf", "--"])
+        words = sorted(f"{spec.path}/{path}" for path in replaced)
+        groups = (words[x : x + _PATHS_PER_LINE] for x in range(0, len(words), _PATHS_PER_LINE))
+        lines = ["code=0", *(f"{remove} {shlex.join(group)} || code=1" for group in groups)]
         # Python would take a module's byte code for current if size and second were the same.
         for folder, name in (os.path.split(x) for x in replaced if x.endswith(".py")):
-            stem = os.path.join(spec.path, folder, "__pycache__", name.removesuffix("py"))
-            remove = shlex.join([*name_program(spec, REMOVE), "-f", "--", stem])
-            lines.append(f'for x in {shlex.quote(stem)}*; do [ ! -e "$x" ] || {remove}*; done')
+            stem = shlex.quote(os.path.join(spec.path, folder, "__pycache__", name[:-2]))
+            lines.append(f'for x in {stem}*; do [ ! -e "$x" ] || {remove} {stem}*; done')
         source = f"{STEPS_FOLDER}/{files.name}/."
-        lines.append(f"exec {shlex.join([*name_program(spec, COPY), '-RPp', source, spec.path])}")
+        copy = shlex.join([*name_program(spec, COPY), "-RPp", source, spec.path])
+        lines.append(f"{copy} && exit $code")
         return await self.start(encode_script(lines), has_input=False, is_merged=True)
 
     async def start(self, command: bytes, has_input: bool, is_merged: bool) -> Step:

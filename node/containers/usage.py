@@ -1,8 +1,10 @@
 """Measures a container's memory, CPU time and processes, and enforces their limits."""
 
+import signal
 import time
-from collections import Counter
+from collections import Counter, deque
 from contextlib import suppress
+from typing import NamedTuple
 
 from econode.selling.calling import RunFailed, make_limit_failure
 from node.containers.processes import Process, Processes, UnlinkedFiles
@@ -24,6 +26,18 @@ _FORKED_SHARE = 0.03
 """The share while forks could exceed the limit by writing to their pages, which no poll shows."""
 _DENIED_SURVEYS = 10
 _POLLS_OVER_LIMIT_MAX = 5
+_POLLS_TO_RECOVER = 20
+"""For so many further polls, a workspace may get below its limit by losing sessions."""
+_OWN_PIDS = (1, 2)
+"""A workspace ends with these processes."""
+_ENDED_SESSIONS_KEPT = 64
+
+
+class EndedSession(NamedTuple):
+    """The processes of a step or a shell, which were ended so that their workspace can go on."""
+
+    leader: int
+    reason: str
 
 
 class Usage:
@@ -37,6 +51,8 @@ class Usage:
         self.runnable = 0
         """The number of processes that ran or waited for a core at the last poll."""
         self.unlinked_files = UnlinkedFiles({}, {}, {})
+        self.ended_sessions = deque[EndedSession](maxlen=_ENDED_SESSIONS_KEPT)
+        self._dying_session: int | None = None
         self._cpu_time = CpuTime()
         self._denials = Counter[int]()
         self._double_counted_bytes = self._unlinked_bytes = self._polls_over_limit = 0
@@ -94,9 +110,33 @@ class Usage:
         )
         # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
         is_certain = max(private_bytes.values(), default=0) + other_bytes > self._spec.memory_bytes
+        if not self._polls_over_limit:
+            self._dying_session = None
         if is_certain or self._polls_over_limit >= _POLLS_OVER_LIMIT_MAX:
             message = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
-            raise make_limit_failure("memory", message, "memory_bytes", self._spec)
+            failure = make_limit_failure("memory", message, "memory_bytes", self._spec)
+            if not self._end_largest_session(private_bytes, failure.detail):
+                raise failure
+
+    def _end_largest_session(self, private_bytes: dict[Process, int], reason: str) -> bool:
+        """False unless that may bring a workspace below its limit."""
+        is_hopeless = self._polls_over_limit > _POLLS_OVER_LIMIT_MAX + _POLLS_TO_RECOVER
+        if is_hopeless or not self._spec.is_workspace:
+            return False
+        own = {process.session for process in private_bytes if process.pid in _OWN_PIDS}
+        sizes = Counter[int]()
+        for process, size in private_bytes.items():
+            if size and process.session not in own:
+                sizes[process.session] += size
+        if not sizes or self._processes.measure_dev_shm() > self._spec.memory_bytes:
+            return False
+        if self._dying_session not in sizes:  # else its memory is still being freed
+            self._dying_session = max(sizes, key=sizes.__getitem__)
+            self.ended_sessions.append(EndedSession(self._dying_session, reason))
+        assert self._dying_session is not None
+        self._processes.signal_session(self._dying_session, signal.SIGKILL)
+        self._survey_at_s = 0.0
+        return True
 
     def _survey(self, private_bytes: dict[Process, int], crowding: float) -> None:
         began_s = time.thread_time()

@@ -8,7 +8,7 @@ import os
 import stat
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
 from itertools import chain, starmap
 from pathlib import Path
@@ -71,6 +71,8 @@ class Checkout:
         self.size = 0
         self.skipped = 0
         """The number of paths that the last `collect` has left out, as too long or too many."""
+        self.unreported: list[bytes] = []
+        """The paths that it has left out for any reason, apart from caches and mounts."""
         self._collected = _Collected()
 
     def count_missing_bytes(self, wanted: Entries) -> int:
@@ -194,6 +196,8 @@ class Checkout:
                 self._store.sync()
             self._collected = _Collected(self._collected.deletions, walk.settled, recipe)
         self.skipped = walk.skipped
+        left = set(walk.to_remove).difference(walk.entries, mounted)
+        self.unreported = [path for path in left if os.path.basename(path) not in CACHE_FOLDERS]
         if is_over:
             self._collected = _Collected()
             self._entries = walk.entries
@@ -203,6 +207,18 @@ class Checkout:
                 walk.entries.pop(path, None)
             self.size = sum(size for _, size, _, _ in walk.stamps.values())
         return recipe
+
+
+@contextmanager
+def _lend_rights(folder: int, name: bytes, rights: int) -> Iterator[None]:
+    """The change goes by a descriptor, since a process could put a link in the path's place."""
+    with ExitStack() as undo:
+        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)
+        undo.callback(os.close, descriptor)
+        if not stat.S_ISLNK(mode := os.fstat(descriptor).st_mode):
+            os.chmod(handle := f"/proc/self/fd/{descriptor}", stat.S_IMODE(mode) | rights)
+            undo.callback(os.chmod, handle, stat.S_IMODE(mode))
+        yield
 
 
 class _Walk:
@@ -261,13 +277,22 @@ class _Walk:
             self.skipped += 1
         elif stat.S_ISDIR(status.st_mode):
             self.entries[path] = Entry(path, Kind.FOLDER)
-            self.visit_folder(folder, name, path + b"/")
+            with self._unlock(folder, name, status, stat.S_IRUSR | stat.S_IXUSR):
+                self.visit_folder(folder, name, path + b"/")
         elif stat.S_ISLNK(status.st_mode):
             self.entries[path] = Entry(path, Kind.LINK, os.readlink(name, dir_fd=folder))
         elif stat.S_ISREG(status.st_mode):
             self._visit_file(folder, name, path, status)
         else:
             self.to_remove.append(path)
+
+    def _unlock(
+        self, folder: int, name: bytes, status: os.stat_result, rights: int
+    ) -> AbstractContextManager[None]:
+        """A running command may have taken the rights away that this user needs to read a path."""
+        if self._has_command_ended or status.st_mode & rights == rights or not os.geteuid():
+            return nullcontext()
+        return _lend_rights(folder, name, rights)
 
     def _is_no_result(self, folder: int, name: bytes, path: bytes) -> bool:
         if path in self._mounted or (name in CACHE_FOLDERS and path not in self._known):
@@ -288,7 +313,8 @@ class _Walk:
             os.chmod(name, 0o600, dir_fd=folder)
         if is_unreadable or status.st_nlink > 1:
             self.to_remove.append(path)
-        descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
+        with self._unlock(folder, name, status, stat.S_IRUSR):
+            descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
         try:
             recipe = b"".join(
                 starmap(self._add_chunk, chunking.hash_file(descriptor, status.st_size))

@@ -23,6 +23,8 @@ from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.wording import Text, flag
 
+_END_SECONDS = 5.0
+
 
 def find_command(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, once its seller has responded."""
@@ -56,10 +58,9 @@ def find_command(link: Link, job: JobShown) -> RemoteCommand:
 def find_running(link: Link, job: JobShown) -> RemoteCommand:
     """The job's command, if it can have a shell or a port. A waiting one will have."""
     if job.command is None or job.state != "running":
-        cause = "is no single command" if job.command is None else "has ended"
-        raise Problem(
-            "not-found", f"job {shorten(job.id)} {cause}", remedy="see `econode job list`"
-        )
+        detail = f"job {shorten(job.id)} is no single command"
+        detail = detail if job.command is None else _describe_end(link, job)
+        raise Problem("not-found", detail, remedy="see `econode job list`")
     command = find_command(link, job)
     progress = command.poll(OFFSET_PAST_LOG_END)
     if not SellerAbilities.from_revision(progress.revision).has_streams:
@@ -67,6 +68,22 @@ def find_running(link: Link, job: JobShown) -> RemoteCommand:
     if progress.is_waiting:
         link.display.print_status(f"{command.seller.name}: {progress.phase}")
     return command
+
+
+def _describe_end(link: Link, job: JobShown) -> str:
+    reason = job.reason or ("it was cancelled" if job.state == "cancelled" else "")
+    return f"job {shorten(job.id)} has ended: {link.name_peers_in(reason)}".removesuffix(": ")
+
+
+def explain_end(link: Link, prefix: str, sellers_reason: Text) -> Problem:
+    """Why a job takes no more steps. Only the buyer's node knows of a budget or a cancellation."""
+    reason = sellers_reason
+    with suppress(Problem):
+        job = await_end(link, link.call(SHOW, prefix=prefix), timeout_s=_END_SECONDS)
+        if job.state == "cancelled" or (job.reason and job.state != "done"):
+            reason = _describe_end(link, job)
+    remedy = f"its files wait for: econode job fetch {shorten(prefix)}"
+    return Problem("seller-failed", reason, remedy=remedy)
 
 
 def is_sweep(job: JobShown) -> bool:

@@ -6,6 +6,7 @@ from contextlib import suppress
 import msgspec
 
 from econode.exec import transfer
+from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Parcel
@@ -13,7 +14,7 @@ from econode.exec.run import standard_input
 from econode.exec.run.orders import count_cores_to_buy
 from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.folders.baseline import note_attendant
+from econode.folders.baseline import note_attendant, note_mcp_job
 from econode.folders.project import FileChanged
 from econode.formats.commands.messages import Order
 
@@ -62,6 +63,8 @@ def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
     shipment.baseline.save(shipment.project.history, job.short_id)
     if not options.is_detached:
         note_attendant(shipment.project.history, job.short_id)
+    if options.interface is Interface.MCP:
+        note_mcp_job(shipment.project.history, job.short_id)
     if order.idle_s:
         from econode.folders.workspace_files import note_workspace
 

@@ -2,10 +2,11 @@
 
 import os
 from collections.abc import Mapping, Sequence
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from functools import partial
 
 from econode.exec.deliver.earlier_command import find_project, find_running
+from econode.exec.describe.option import Interface
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
 from econode.exec.link import Link
 from econode.exec.routes import SHOW
@@ -14,10 +15,12 @@ from econode.exec.run.remote_command import (
 )
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.exec.workspaces.step import Step, StepOptions, run_attended
-from econode.folders.workspace_files import WorkspaceFiles, is_workspace
+from econode.folders.baseline import is_mcp_job, is_workspace
+from econode.folders.workspace_files import WorkspaceFiles
 from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.steps import INPUT_BYTES_MAX
 from econode.formats.commands.streams import Open
+from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 
 
@@ -31,15 +34,27 @@ def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> Works
         return None
     cleanup.callback(project.close)
     short_id = shorten(job.id)
-    return WorkspaceFiles(project, short_id) if is_workspace(project, short_id) else None
+    return WorkspaceFiles(project, short_id) if is_workspace(project.history, short_id) else None
 
 
 def run_inside(link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str]) -> int:
     """Run a step on this process's own streams, and return its exit code."""
     job = link.call(SHOW, prefix=prefix)
+    if link.display.interface is Interface.MCP:
+        _require_mcp_job(link, job)
     if not _takes_steps(command := find_running(link, job)):
         raise command.seller.make_problem("its release is too old for steps; its owner can upgrade")
     return _run_step(link, job, command, argv, variables)
+
+
+def _require_mcp_job(link: Link, job: JobShown) -> None:
+    """Another job may have secrets in its variables, or files that an agent may not send."""
+    if project := find_project(link, job):
+        with closing(project):
+            if is_mcp_job(project.history, shorten(job.id)):
+                return
+    detail = f"job {shorten(job.id)} was not started through MCP"
+    raise Problem("not-own-work", detail, remedy="start a workspace of your own")
 
 
 def _run_step(

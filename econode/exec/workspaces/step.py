@@ -1,6 +1,7 @@
 """Runs further commands in a running job. In a workspace, edits go first and results come after."""
 
 import dataclasses
+import io
 import os
 import secrets
 import signal
@@ -13,24 +14,34 @@ from functools import partial
 from msgspec.structs import replace
 
 from econode.exec import transfer
+from econode.exec.deliver.earlier_command import explain_end
 from econode.exec.deliver.reporter import Reporter, choose_exit_code
 from econode.exec.display import Display, shorten
 from econode.exec.link import Seller, SellerFailed
 from econode.exec.path_names import PathNames
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
+from econode.exec.workspaces.bundles import Bundler, Write
+from econode.exec.workspaces.git_setup import plan_setup
+from econode.exec.workspaces.remarks import describe_edits
 from econode.folders.chunking import cut_bytes
 from econode.folders.placing import Report
 from econode.folders.project import FileChanged
-from econode.folders.workspace_files import Edits, WorkspaceFiles
+from econode.folders.scope import is_within
+from econode.folders.workspace_files import Edits, WorkspaceEnded, WorkspaceFiles
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.messages import ENCLOSED_BYTES_MAX, Done, RefusalCause
-from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress
+from econode.formats.commands.steps import (
+    INPUT_BYTES_MAX,
+    FeedStep,
+    PollStep,
+    StartStep,
+    StepProgress,
+)
 from econode.pool.termination import start_thread
 from econode.problem import Problem
-from econode.project.filtering import RESULTS_FOLDER, Omission
 
 _ATTEMPTS_MAX = 4
-_UNNAMED = (Omission.EDITOR, Omission.IGNORED, Omission.ENVIRONMENT)
+_SIGNAL_SECONDS = 5.0
 
 
 @dataclass(frozen=True)
@@ -58,6 +69,7 @@ class Step:
         self._report = Report()
         self._turn = 0
         self._known: bytes | None = None
+        self._bundles: list[bytes] = []
         self._is_over = threading.Event()
 
     def send_signal(self, number: int, timeout_s: float) -> bool:
@@ -66,6 +78,28 @@ class Step:
 
     def run(self, options: StepOptions, on_start: Callable[[], None]) -> int:
         """Returns the step's exit code, or 125 if it has succeeded and a result is lost."""
+        try:
+            progress = self._attend(options, on_start, self._display.write)
+        except WorkspaceEnded as ended:
+            problem = explain_end(self._seller.link, self._job, ended.detail)
+            raise ended.reword(detail=problem.detail) from None
+        except SellerFailed as refusal:
+            if refusal.cause != RefusalCause.HAS_ENDED:
+                raise
+            raise explain_end(self._seller.link, self._job, refusal.reason) from None
+        if progress.remark:
+            self._display.print_status(progress.remark)
+        if progress.failure:
+            raise explain_end(self._seller.link, self._job, progress.failure)
+        assert progress.exit_code is not None
+        self._display.note_state(progress.exit_code)
+        if self._files is not None:
+            self._finish(self._files, progress)
+        return choose_exit_code(progress.exit_code, self._report)
+
+    def _attend(
+        self, options: StepOptions, on_start: Callable[[], None], write: Write
+    ) -> StepProgress:
         request = StartStep(
             self._command.run,
             self._number,
@@ -73,25 +107,30 @@ class Step:
             {os.fsencode(name): os.fsencode(x) for name, x in options.variables.items()},
             has_input=options.read_input is not None,
             is_merged=options.is_merged,
+            skips_unwritable=True,
         )
         try:
             progress = self._start(request)
             on_start()
             if options.read_input is not None:
                 start_thread(self._feed, options.read_input)
-            progress = self._follow(progress)
-        except SellerFailed as refusal:
-            if refusal.cause != RefusalCause.HAS_ENDED:
-                raise
-            remedy = f"its files wait for: econode job fetch {self._job}"
-            raise refusal.reword(remedy=remedy) from None
+            return self._follow(self._number, progress, write)
         finally:
             self._is_over.set()
+
+    def _run_unseen(self, argv: Sequence[str], given: bytes, write: Write) -> int:
+        read_input = partial(io.BytesIO(given).read, INPUT_BYTES_MAX) if given else None
+        step = Step(self._command, None, self._display)
+        try:
+            progress = step._attend(StepOptions(argv, {}, read_input), lambda: None, write)
+        except (Problem, OSError):
+            with suppress(Problem):
+                step.send_signal(signal.SIGKILL, _SIGNAL_SECONDS)
+            raise
+        if progress.remark:
+            self._display.print_status(progress.remark)
         assert progress.exit_code is not None
-        self._display.note_state(progress.exit_code)
-        if self._files is not None:
-            self._finish(self._files, progress)
-        return choose_exit_code(progress.exit_code, self._report)
+        return progress.exit_code
 
     def _start(self, request: StartStep) -> StepProgress:
         if self._files is None:
@@ -124,32 +163,36 @@ class Step:
         The last attempt also replaces later ones, since some process keeps writing the file.
         """
         edits = files.plan()
+        setup = plan_setup(files, self._job, edits)
         recipe, chunks = self._upload(files, edits)
         known = None if is_last and request.overwrites else files.read_position()[1]
-        files.note_sending(edits)
-        request = replace(request, edits=recipe, chunks=chunks, known_changes=known)
-        if not (progress := self._ask_until_started(request)).has_started:
-            files.note_refused(edits)
+        pending = files.note_sending(edits)
+        first = request = replace(request, known_changes=known)
+        if setup:  # it must come between the edits and the step
+            argv = b"sh", b"-c", setup.script
+            first = replace(first, step=secrets.randbits(60), argv=argv, has_input=False)
+        first = replace(first, edits=recipe, chunks=chunks)
+        if not (progress := self._ask_until_started(first)).has_started:
+            files.note_refused(pending)
             self._deliver(files, progress)
             return None
-        replaced = files.commit(edits)
+        unwritten = {x.path for x in edits.entries if is_within(x.path, *progress.unwritten)}
+        displaced = files.commit(edits, unwritten)
+        displaced.lost.update(progress.discarded)
         self._turn, self._known = files.read_position()
-        paths = {held.entry.path for held in replaced}
+        paths = {held.entry.path for held in displaced.held}
         still_held = [held for held in self._report.held if held.entry.path not in paths]
-        self._report = dataclasses.replace(self._report, held=still_held + replaced)
-        names = PathNames(os.fsencode(files.project.folder), files.find_working_folder())
-        if replaced:
-            self._display.print_status(
-                f"changed on both sides: {names.summarize(paths)}. The workspace now has your"
-                f" version, and its own is held in {RESULTS_FOLDER}"
-            )
-        self._name_withheld(edits, names)
-        return progress
-
-    def _name_withheld(self, edits: Edits, names: PathNames) -> None:
+        self._report = dataclasses.replace(self._report, held=still_held + displaced.held)
         self._display.note_stayed_home(edits.scan.left)
-        if named := {x: why.value for x, why in edits.withheld.items() if why not in _UNNAMED}:
-            self._display.print_status("staying here: " + names.summarize_reasons(named))
+        names = PathNames(os.fsencode(files.project.folder), files.find_working_folder())
+        for line in describe_edits(names, edits, displaced, unwritten):
+            self._display.print_status(line)
+        if setup is None:
+            return progress
+        # It fails in a workspace without git, whose steps then say so themselves.
+        self._follow(first.step, progress, lambda *_: None)
+        setup.note_done()
+        return self._ask_until_started(replace(request, known_changes=self._known))
 
     def _upload(self, files: WorkspaceFiles, edits: Edits) -> tuple[bytes, list[bytes]]:
         """The recipe of the edits, and all their chunks if those can go with the request."""
@@ -174,17 +217,17 @@ class Step:
                     return
                 offset += len(data)
 
-    def _follow(self, progress: StepProgress) -> StepProgress:
+    def _follow(self, step: int, progress: StepProgress, write: Write) -> StepProgress:
         offset = 0
         while True:
             offset += len(progress.log)
             for stream, data in messages.split_log(progress.log):
-                self._display.write(stream, data)
+                write(stream, data)
             if progress.exit_code is not None:
                 return progress
             if progress.phase:
                 self._display.print_status_once(f"{self._seller.name}: {progress.phase}")
-            poll = PollStep(self._command.run, self._number, offset, self._known)
+            poll = PollStep(self._command.run, step, offset, self._known)
             progress = self._seller.ask(poll, StepProgress)
 
     def _finish(self, files: WorkspaceFiles, progress: StepProgress) -> None:
@@ -200,6 +243,7 @@ class Step:
             )
             self._display.print_status(reporter.describe_changes(self._report))
             reporter.finish(self._report, may_ask=False)
+        self._display.note_delivery([], [], {os.fsdecode(x): "commits" for x in self._bundles}, {})
 
     def _deliver(self, files: WorkspaceFiles, progress: StepProgress) -> None:
         recipe = progress.changes
@@ -208,6 +252,8 @@ class Step:
         seller = self._seller
         enclosed = {manifest.make_key(chunk): chunk for chunk in progress.chunks}
         changes = transfer.download_manifest(seller, recipe, enclosed)
+        bundler = Bundler(files, self._job, self._run_unseen, self._display)
+        self._bundles += bundler.bring_commits(changes)
         download = partial(transfer.download, seller, self._display, enclosed=enclosed)
         self._report.add(files.deliver(seller.peer, seller.is_trusted(), recipe, changes, download))
 

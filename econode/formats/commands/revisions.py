@@ -63,6 +63,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """A closed array takes further commands while it waits for other jobs. Since 0.7.0."""
     names_phases: bool
     """A `Progress` has the kind of its phase. Since 0.7.0."""
+    heeds_named_edits: bool
+    """The seller obeys a step's `named` paths. Since 0.7.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -87,6 +89,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             runs_systems=revision >= _REVISION_OF_SYSTEMS,
             replaces_inputs=revision >= _REVISION_OF_SYSTEMS,
             names_phases=revision >= _REVISION_OF_SYSTEMS,
+            heeds_named_edits=revision >= _REVISION_OF_SYSTEMS,
         )
 
 

@@ -14,6 +14,7 @@ STEPS_MAX = 16
 """The most steps that run at once in one command."""
 INPUT_BYTES_MAX = 256 << 10
 CONFLICTS_MAX = 100
+TEXT_CHARS_MAX = 2_000
 IDLE_SECONDS = 600
 """A workspace's usual time without a step, after which it ends."""
 IDLE_SECONDS_MAX = 86_400
@@ -22,14 +23,18 @@ WORKSPACE_ARGV = ("workspace",)
 
 _Number = Annotated[int, msgspec.Meta(ge=0, le=1 << 62)]
 _Chunks = Annotated[list[bytes], msgspec.Meta(max_length=65_536)]
+_Paths = Annotated[tuple[bytes, ...], msgspec.Meta(max_length=CONFLICTS_MAX)]
+_Text = Annotated[str, msgspec.Meta(max_length=TEXT_CHARS_MAX)]
 
 
 class StartStep(msgspec.Struct, frozen=True, tag="start-step"):
     """Starts `argv`, and is answered like a first `PollStep`. The seller first stores the `chunks`.
 
     A workspace takes the `edits`, a manifest of changes, before the step. If it `is_whole_folder`,
-    only its differences from the buyer's earlier files count. Nothing happens if the workspace has
-    changed one of those paths, too, unless the step `overwrites` the `known_changes`, or all.
+    only its differences from the buyer's earlier files count, and the `named` paths. Nothing
+    happens if the workspace has changed one of those paths, too, unless the step `overwrites` the
+    `known_changes`, or all. An edit that cannot be written refuses the step, unless that
+    `skips_unwritable`.
     If the output `is_text`, no record ends within a character of UTF-8.
     """
 
@@ -45,6 +50,8 @@ class StartStep(msgspec.Struct, frozen=True, tag="start-step"):
     is_whole_folder: bool = False
     overwrites: bool = False
     known_changes: bytes | None = None
+    named: tuple[bytes, ...] = ()
+    skips_unwritable: bool = False
 
 
 class PollStep(msgspec.Struct, frozen=True, tag="poll-step"):
@@ -86,17 +93,25 @@ class StepProgress(msgspec.Struct, frozen=True, tag="step-progress"):
 
     `exit_code` comes with the log's last records. `changes` is the recipe of all the workspace's
     changes so far, and `chunks` has their content if that is small and new.
+
+    The edits at and below the `unwritten` paths may be missing. The `discarded` ones were no
+    results, such as an environment, and went with a deleted folder. With the exit code, a `remark`
+    says why Econode has ended processes, and a `failure` why it has ended the whole run.
     """
 
     has_started: bool
-    phase: Annotated[str, msgspec.Meta(max_length=2_000)] = ""
+    phase: _Text = ""
     log: bytes = b""
     exit_code: Annotated[int, msgspec.Meta(ge=0, le=255)] | None = None
-    conflicts: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=CONFLICTS_MAX)] = ()
+    conflicts: _Paths = ()
     changes: bytes | None = None
     chunks: _Chunks = []
     is_known: bool = True
     """Whether the seller has the run."""
+    unwritten: _Paths = ()
+    discarded: _Paths = ()
+    remark: _Text = ""
+    failure: _Text = ""
 
 
 StepRequest = StartStep | PollStep | FeedStep | Signal

@@ -1,10 +1,12 @@
 """Steps and workspaces through each interface, on a network that `up` and `join` have made."""
 
+import io
 import os
 import shutil
 import signal
 import socket
 import subprocess
+import tarfile
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -245,6 +247,16 @@ async def test_an_agent_serves_tests_edits_and_tests_again(lab, user):
     user.wait_idle()
 
 
+def upload(api, **texts):
+    data = io.BytesIO()
+    with tarfile.open(fileobj=data, mode="w") as archive:
+        for name, text in texts.items():
+            (member := tarfile.TarInfo(name)).size = len(text)
+            archive.addfile(member, io.BytesIO(text.encode()))
+    stored = api.put("/v1/files/content", content=data.getvalue()).json()
+    return {name: stored[name] for name in ("root", "size_bytes")}
+
+
 def test_a_workspace_over_http_takes_archives_and_stops_costing(lab):
     def run(line, **more):
         part = api.post(f"{path}/steps", json={"argv": ["sh", "-c", line], **more}).json()
@@ -259,12 +271,14 @@ def test_a_workspace_over_http_takes_archives_and_stops_costing(lab):
         job = api.post("/v1/commands", json={"workspace_idle_s": 3, "files": files}).json()
         path = f"/v1/jobs/{job['id']}"
         assert run(r"echo 2 >a; printf '\303'; sleep .1; printf '\251'; exit 4") == ("é", 4)
-        files = {"a": "1", "b": "3"}
-        assert run("cat - *", files=files, deleted=["c"], input="0") == ("02\n3", 0)
-        assert "changed these, too: a" in run("true", files={"a": "5"})
-        files = {"a": "5", "b": "3"}
-        assert run("echo 7 >b; cat b") == ("7\n", 0)
-        assert run("cat a b; sleep 999 &", files=files, overwrite=True) == ("57\n", 0)
+        archive = upload(api, a="1", b="3")
+        assert run("cat - *", archive=archive, deleted=["c"], input="0") == ("02\n3", 0)
+        for more in ({"files": {"a": "5"}}, {"files": {"a": "1"}, "archive": archive}):
+            assert "changed these, too: a" in run("true", **more)
+        assert run("echo 7 >b; cat b; mkdir d; chmod a-w d") == ("7\n", 0)
+        assert "cannot write d/e" in run("true", files={"d/e": "1"})
+        more = {"archive": archive, "files": {"a": "1"}, "overwrite": True}
+        assert run("cat a b; rmdir d; sleep 999 &", **more) == ("17\n", 0)
         while not (part := api.get(f"{path}/output?wait=true").json())["ended"]:
             pass
         assert (part["exit_code"], part["ended_programs"]) == (0, ["sleep"])

@@ -68,9 +68,9 @@ CommandOrder = cast(
 class StepOrder(Answer, frozen=True, forbid_unknown_fields=True):
     """A further command in a running job, with `input` as its standard input.
 
-    A workspace first takes `archive`, `files` and `deleted`, as far as they differ from what you
-    have sent before. If it has changed one of those paths too, nothing happens, unless the
-    order has `overwrite`.
+    A workspace first takes `files` and `deleted`, and what differs in `archive` from your earlier
+    files. If it has changed one of those paths too, nothing happens, unless the order has
+    `overwrite`. A path that cannot be written refuses the order.
     """
 
     argv: Annotated[tuple[Word, ...], Meta(min_length=1, max_length=10_000)]
@@ -109,7 +109,8 @@ class StepOutput(Answer, frozen=True):
     """A part of a step's output. Ask again from `next_offset` until it has `ended`.
 
     That confirms the earlier output, which the seller then drops. A step waits while half a
-    megabyte is unconfirmed.
+    megabyte is unconfirmed. At the end, `note` says why Econode has ended the step, a background
+    process or the whole job.
     """
 
     step: str
@@ -118,6 +119,7 @@ class StepOutput(Answer, frozen=True):
     phase: str
     ended: bool
     exit_code: int | None
+    note: str = ""
 
 
 class ChangedPath(Answer, frozen=True):

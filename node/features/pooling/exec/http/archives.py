@@ -60,12 +60,12 @@ class UploadedFolder:
                 detail = f"expected an uncompressed tar archive: {error}"
                 remedy = "make it by `tar -cf`, without -z"
                 raise Problem("invalid-request", detail, where="archive", remedy=remedy) from None
-        for path in map(_read_path, deleted):
+        for path in map(read_path, deleted):
             self._entries.setdefault(path, Entry(path, Kind.DELETED))
         for name, text in texts.items():
             content = text.encode()
             recipe = self._add_content(io.BytesIO(content), 0, len(content))
-            self._add(Entry(_read_path(name), Kind.FILE, recipe, 0o644, time.time_ns()))
+            self._add(Entry(read_path(name), Kind.FILE, recipe, 0o644, time.time_ns()))
         try:
             self.entries = manifest.decode_manifest(
                 manifest.encode_manifest(self._entries.values())
@@ -88,12 +88,12 @@ class UploadedFolder:
             raise ValueError("it is damaged or cut off")
 
     def _make_entry(self, archive: BinaryIO, member: tarfile.TarInfo) -> Entry:
-        path = _read_path(member.name)
+        path = read_path(member.name)
         if member.isdir():
             return Entry(path, Kind.FOLDER)
         if member.issym():
             return Entry(path, Kind.LINK, os.fsencode(member.linkname))
-        if member.islnk() and (original := self._entries.get(_read_path(member.linkname))):
+        if member.islnk() and (original := self._entries.get(read_path(member.linkname))):
             return replace(original, path=path)
         if member.issparse():
             detail = f"expected a plain file at {member.name[:200]!a}, got a sparse one"
@@ -137,7 +137,7 @@ def _is_apple_double(archive: BinaryIO, member: tarfile.TarInfo) -> bool:
     return archive.read(min(member.size, len(_APPLE_DOUBLE))) == _APPLE_DOUBLE
 
 
-def _read_path(name: str) -> bytes:
+def read_path(name: str) -> bytes:
     path = os.fsencode(name).removeprefix(b"./")
     if not manifest.is_valid_path(path):
         detail = f"expected a relative path without `..`, got {name[:200]!a}"

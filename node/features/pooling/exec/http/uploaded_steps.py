@@ -12,9 +12,12 @@ from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.steps import FeedStep, PollStep, Signal, StartStep, StepProgress
 from node.features.calls.calls.market import replace_unprintable
 from node.features.pooling.exec.buyer.asked_seller import AskedSeller
+from node.features.pooling.exec.http.archives import read_path
 from node.features.pooling.exec.http.outputs import CommandResults, decode_log, poll_paid
 from node.features.pooling.exec.http.uploaded_commands import UPLOADS_FOLDER, CommandOrders
 from node.features.pooling.exec.schemas import StepOrder, StepOutput
+from node.features.tasks.jobs.service import Jobs
+from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.once import ASKED
@@ -28,21 +31,28 @@ class CommandSteps:
     def __init__(self, node: NodeContext) -> None:
         self._orders = node.services[CommandOrders]
         self._results = node.services[CommandResults]
+        self._jobs = node.services[Jobs]
         self._threads = trio.CapacityLimiter(4)
 
-    async def _find(self, prefix: str) -> tuple[AskedSeller, bytes]:
+    async def _find(self, prefix: str) -> tuple[AskedSeller, bytes, SellerAbilities]:
         seller, command = self._results.find(prefix)
         progress = await poll_paid(seller, command, OFFSET_PAST_LOG_END)
-        if not SellerAbilities.from_revision(progress.revision).takes_steps:
+        if not (abilities := SellerAbilities.from_revision(progress.revision)).takes_steps:
             raise seller.make_problem("its release is too old for steps; its owner can upgrade")
         if progress.outcome is not None:
-            remedy = "GET /v1/jobs/ID/output says why, and /files has its files"
-            raise Problem("not-running", "this job has ended", remedy=remedy, status=409)
-        return seller, bytes.fromhex(command.run)
+            reason = self._jobs.get_own(prefix).describe(read_clock_ms()).reason
+            reason = replace_unprintable(reason or progress.outcome.failure)
+            detail = f"this job has ended: {reason}".removesuffix(": ")
+            remedy = "GET /v1/jobs/ID/output has its log, and /files its files"
+            raise Problem("not-running", detail, remedy=remedy, status=409)
+        return seller, bytes.fromhex(command.run), abilities
 
     async def start(self, prefix: str, order: StepOrder) -> StepOutput:
         """Return once the step has started. Under one idempotency key, it starts only once."""
-        seller, run = await self._find(prefix)
+        seller, run, abilities = await self._find(prefix)
+        if order.archive and order.files and not abilities.heeds_named_edits:
+            remedy = "send `archive` and `files` in two steps"
+            raise seller.make_problem("its release could skip some of `files`", remedy)
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
         digest = hashlib.sha256(ascii((run, key, order)).encode()).digest()
         request = StartStep(
@@ -53,8 +63,9 @@ class CommandSteps:
             has_input=bool(order.input),
             is_text=True,
             edits=await self._upload_edits(prefix, seller, order),
-            is_whole_folder=True,
+            is_whole_folder=order.archive is not None,
             overwrites=order.overwrite,
+            named=tuple(map(read_path, order.files)) if order.archive else (),
         )
         while not (progress := await seller.request(request, StepProgress)).has_started:
             _refuse_if_hopeless(progress, seller)
@@ -87,7 +98,7 @@ class CommandSteps:
         return _describe(poll.step, offset, await seller.request(poll, StepProgress))
 
     async def kill(self, prefix: str, step: str) -> None:
-        seller, run = await self._find(prefix)
+        seller, run, _ = await self._find(prefix)
         request = Signal(run, int(step, 16), secrets.randbits(60), "SIGKILL")
         if not (await seller.request(request, Done)).is_taken:
             raise Problem("not-running", "this step is unknown, or its job is frozen", status=409)
@@ -114,4 +125,5 @@ def _describe(step: int, offset: int, progress: StepProgress) -> StepOutput:
         replace_unprintable(progress.phase),
         ended=progress.exit_code is not None,
         exit_code=progress.exit_code,
+        note=replace_unprintable(progress.failure or progress.remark),
     )

@@ -7,7 +7,7 @@ collection would take the buyer's own files for results.
 
 import os
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence, Set
 
 import trio
 from msgspec.structs import replace
@@ -22,16 +22,16 @@ from econode.formats.commands.manifest import (
     encode_manifest,
     list_parents,
 )
-from econode.formats.commands.messages import split_log
+from econode.formats.commands.steps import CONFLICTS_MAX
 from node.containers.spec import get_container_uid_gid
-from node.containers.steps import Steps
+from node.containers.steps import Step, Steps
 from node.features.pooling.exec.seller.steps.hosted_steps import HostedStep
 from node.features.pooling.exec.seller.storage import CommandStorage, Space
 from node.features.pooling.runs.hosted import HostedRun
 from node.folders.checkout import Checkout
+from node.folders.obstacles import keep_modes, list_unwritten, plan_writing
 from protocols.runs.chains import lay_over
 
-_ERROR_CHARS_MAX = 300
 _to_thread = trio.to_thread.run_sync
 
 
@@ -54,40 +54,80 @@ def list_conflicts(
     same_paths = drop_unchanged((given[path] for path in given.keys() & own.keys()), own)
     above = {x for path in own if own[path].kind is not Kind.DELETED for x in list_parents(path)}
     emptied = (path for path in above & given.keys() if given[path].kind is not Kind.FOLDER)
-    return sorted({*(entry.path for entry in same_paths), *emptied})
+    written = (path for path in given if given[path].kind is not Kind.DELETED)
+    folders = {parent for path in written for parent in list_parents(path)}
+    leaves = (path for path in folders & own.keys() if own[path].kind is not Kind.FOLDER)
+    return sorted({*(entry.path for entry in same_paths), *emptied, *leaves})
+
+
+def add_content(edits: Sequence[Entry], base: Mapping[bytes, Entry]) -> list[Entry]:
+    """The edits, and the deletion of all that `base` has in the folders which they remove."""
+    given = {entry.path: entry for entry in edits}
+    folders = (path for path in given.keys() & base.keys() if base[path].kind is Kind.FOLDER)
+    removed = {path for path in folders if given[path].kind is not Kind.FOLDER}
+    below = list_below(base.keys() - given.keys(), removed) if removed else []
+    return [*edits, *(Entry(path, Kind.DELETED) for path in below)]
+
+
+def list_below(paths: Iterable[bytes], folders: Set[bytes]) -> list[bytes]:
+    return sorted(path for path in paths if not folders.isdisjoint(list_parents(path)))
+
+
+def summarize_paths(paths: Iterable[bytes]) -> tuple[bytes, ...]:
+    """As many paths as a response takes, at or above all of these."""
+    parts = [path.split(b"/") for path in paths]
+    for depth in range(max(map(len, parts), default=0), -1, -1):
+        if len(tops := {b"/".join(each[:depth]) for each in parts}) <= CONFLICTS_MAX:
+            break
+    return tuple(sorted(tops))
 
 
 async def write_edits(
-    storage: CommandStorage, run: HostedRun, steps: Steps, edits: Sequence[Entry]
-) -> None:
-    """Raises OSError, InvalidBytes or RunFailed."""
+    storage: CommandStorage, run: HostedRun, steps: Steps, edits: Sequence[Entry], needs_all: bool
+) -> list[bytes]:
+    """Returns the paths that could not be written. Raises OSError, InvalidBytes or RunFailed.
+
+    If it `needs_all`, an obstacle that can be seen beforehand leaves the workspace untouched.
+    """
+    assert run.checkout is not None
+    project = run.checkout.folder
     space = storage.open_space(run.buyer)
     now_ns = time.time_ns()  # `make` must see an edit as newer than all that was built here
     edits = [replace(x, modified_ns=now_ns) if x.kind is Kind.FILE else x for x in edits]
-    written = await _to_thread(lay_over, {}, edits)
-    inherited, chunks = await _to_thread(_merge, space, run.record.inherited, edits)
+    writing = await _to_thread(plan_writing, project, edits, run.record.mounted)
+    if writing.blocked and needs_all:
+        return writing.blocked
+    written = await _to_thread(lay_over, {}, writing.edits)
+    inherited, chunks = await _to_thread(_merge, space, run.record.inherited, writing.edits)
+    failed = set[bytes]()
     async with steps.make_folder() as folder:
         copy = Checkout(folder, space.store, get_container_uid_gid())
         async with space.lock:
             await storage.ensure_free_bytes(space, 2 * copy.count_missing_bytes(written))
             await _to_thread(copy.prepare, written)
-        replaced = [os.fsdecode(x.path) for x in edits if x.kind is not Kind.FOLDER]
-        made = [os.fsdecode(x.path) for x in edits if x.kind is Kind.FOLDER]
-        step = HostedStep(
-            await steps.start_writing(folder, replaced, made), False, lambda *_: False
-        )
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(step.run)
-            while step.is_active:
-                await step.read_log(0, 1.0)
-            nursery.cancel_scope.cancel()
-    log, exit_code = await step.read_log(0, 0)
-    if exit_code:
-        cause = b"".join(data for _, data in split_log(log)).decode(errors="replace")
-        raise OSError(0, f"the workspace cannot take your edits: {cause[:_ERROR_CHARS_MAX]}")
+        await _to_thread(keep_modes, folder, writing, written)
+        if await _finish(await steps.start_writing(folder, set(map(os.fsdecode, writing.removed)))):
+            failed = set(await _to_thread(list_unwritten, project, folder, writing.edits))
+    if failed:
+        done = [entry for entry in writing.edits if entry.path not in failed]
+        inherited, chunks = await _to_thread(_merge, space, run.record.inherited, done)
     await _to_thread(space.store.put, chunks)
     run.record.inherited = inherited
     run.save()
+    return [*writing.blocked, *failed]
+
+
+async def _finish(started: Step) -> int | None:
+    """Wait for a step's exit code, and drop its output."""
+    step = HostedStep(started, False, lambda *_: False)
+    offset, exit_code = 0, None
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(step.run)
+        while exit_code is None:
+            log, exit_code = await step.read_log(offset, 1.0)
+            offset += len(log)
+        nursery.cancel_scope.cancel()
+    return exit_code
 
 
 def _merge(space: Space, recipe: bytes, edits: Sequence[Entry]) -> tuple[bytes, dict[bytes, bytes]]:

@@ -8,7 +8,7 @@ from contextlib import suppress
 import trio
 
 from econode.formats.commands.messages import LOG_HEAD
-from econode.formats.commands.steps import FeedStep
+from econode.formats.commands.steps import FeedStep, StepProgress
 from econode.text.utf8 import split_unfinished
 from identity.errors import InvalidSchema
 from node.containers.steps import Step
@@ -44,6 +44,11 @@ class HostedStep:
         self.was_read = False
         """Whether a response has brought the exit code."""
         self.send_signal = step.send_signal
+        self.leader = step.leader
+        self.notice = StepProgress(has_started=True)
+        """What each response about the step says, beside its output."""
+        self.is_explained = False
+        """Whether that has the reasons for its end."""
 
     @property
     def is_active(self) -> bool:

@@ -11,12 +11,13 @@ from itertools import accumulate
 import trio
 from msgspec.structs import replace
 
-from econode.formats.commands.manifest import Kind
-from econode.formats.commands.messages import Done, Order
+from econode.formats.commands.manifest import Entry, Kind
+from econode.formats.commands.messages import Done, Order, Outcome
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import (
     CONFLICTS_MAX,
     STEPS_MAX,
+    TEXT_CHARS_MAX,
     FeedStep,
     PollStep,
     Signal,
@@ -29,8 +30,11 @@ from econode.text.quantities import render_duration
 from identity.errors import InvalidBytes
 from node.containers.container import Container
 from node.features.pooling.exec.seller.steps.edits import (
+    add_content,
     drop_unchanged,
+    list_below,
     list_conflicts,
+    summarize_paths,
     write_edits,
 )
 from node.features.pooling.exec.seller.steps.hosted_steps import HostedStep
@@ -45,6 +49,8 @@ _FIRST_POLL_SECONDS = 0.25
 _POLL_SECONDS = 10.0
 _IDLE_POLL_SECONDS = 0.5
 _CLOSE_SECONDS = 5.0
+_OUTCOME_SECONDS = 10.0
+_KILLED = 128 + signal.SIGKILL
 _KEPT_SECONDS = 150.0
 """How long the steps of an ended run can still be read."""
 _ENDED_RUNS_KEPT = 4
@@ -71,7 +77,7 @@ class _Host:
         self.starting = trio.Lock()
         self.signals = deque[int](maxlen=_SIGNALS_KEPT)
         self.nursery: trio.Nursery | None = None
-        self.ending = "the command has ended"
+        self.ending = ""
         self.ended_at: float | None = None
         self.was_used = False
         self._log_bytes_max = log_bytes_max
@@ -85,6 +91,17 @@ class _Host:
                     self.run.warn("the log is full, so background output is slowed and dropped")
                 return True
         return False
+
+    def explain_kills(self, step: HostedStep) -> str:
+        """Why an ended step, or a background process, was ended for its memory."""
+        untold = {other.leader for other in self.steps.values() if not other.is_explained}
+        remarks = []
+        for ended in list(sessions := self.container.ended_sessions):
+            if ended.leader == step.leader or ended.leader not in untold:
+                sessions.remove(ended)
+                victim = "this step" if ended.leader == step.leader else "a background process"
+                remarks.append(f"{victim} was ended, since {ended.reason}")
+        return "; ".join(dict.fromkeys(remarks))[:TEXT_CHARS_MAX]
 
     async def await_idleness(self, read_clock_s: Callable[[], float]) -> None:
         """Time does not count while the run is frozen, since no step could run then."""
@@ -167,7 +184,7 @@ class StepServer:
             await trio.lowlevel.checkpoint()
         host = self._hosts.get(run)
         if host is None and run.state.is_over:
-            raise CommandEnded("the command has ended")
+            raise CommandEnded(await _explain_end(run))
         if host is None or not run.is_paid():
             if isinstance(request, FeedStep):
                 return Done(is_taken=False)
@@ -205,28 +222,33 @@ class StepServer:
             with trio.move_on_after(_POLL_SECONDS):
                 await host.run.news.wait()
             return StepProgress(False, self._sales.explain_wait(host.run))
+        if host.nursery is None or host.container.is_killed:
+            raise CommandEnded(await _explain_end(host.run, host.ending))
         _make_room(host)
+        notice = StepProgress(has_started=True)
         assert host.container.steps is not None
         try:
             command = host.container.steps.render(
                 list(map(os.fsdecode, request.argv)),
                 {os.fsdecode(name): os.fsdecode(x) for name, x in request.variables.items()},
             )
-            if request.edits and (conflict := await self._take_edits(host, request)):
-                return conflict
+            if request.edits and not (notice := await self._take_edits(host, request)).has_started:
+                return notice
             started = await host.container.steps.start(
                 command, request.has_input, request.is_merged
             )
         except RunFailed as failed:
             raise OSError(0, failed.detail) from None
         step = host.steps[request.step] = HostedStep(started, request.is_text, host.log_late)
+        step.notice = notice
         if host.nursery is None:  # the container has just ended, so this only reads what is left
             await step.run()
         else:
             host.nursery.start_soon(step.run)
         return None
 
-    async def _take_edits(self, host: _Host, request: StartStep) -> StepProgress | None:
+    async def _take_edits(self, host: _Host, request: StartStep) -> StepProgress:
+        """Returns the conflicts, or else what the step's responses must say."""
         run = host.run
         if not host.order.idle_s:
             raise OSError(0, "only a workspace takes edits")
@@ -236,8 +258,9 @@ class StepServer:
             edits = await _to_thread(space.store.read_manifest, request.edits)
         base = await _to_thread(space.read_entries, run.record.manifests, run.record.inherited)
         if request.is_whole_folder:  # such a buyer may also delete what the workspace has made
-            differing = set(await _to_thread(drop_unchanged, edits, base))
-            edits = [entry for entry in edits if entry in differing or entry.kind is Kind.DELETED]
+            differing = await _to_thread(drop_unchanged, edits, base)
+            taken = {*request.named, *(entry.path for entry in differing)}
+            edits = [entry for entry in edits if entry.path in taken or entry.kind is Kind.DELETED]
         if edits and not (request.overwrites and request.known_changes is None):
             recipe = await self._storage.collect(space, run)
             changes = await _to_thread(space.store.read_manifest, recipe)
@@ -247,21 +270,41 @@ class StepServer:
             if conflicts := await _to_thread(list_conflicts, edits, base, changes):
                 progress = StepProgress(False, conflicts=tuple(conflicts[:CONFLICTS_MAX]))
                 return await self._add_changes(run, progress, recipe, request.known_changes)
-        if edits:
-            assert host.container.steps is not None
-            async with run.collecting:
-                await write_edits(self._storage, run, host.container.steps, edits)
-        return None
+        return await self._write(host, request, await _to_thread(add_content, edits, base))
+
+    async def _write(self, host: _Host, request: StartStep, edits: list[Entry]) -> StepProgress:
+        run = host.run
+        if not edits:
+            return StepProgress(has_started=True)
+        if run.checkout is None:
+            raise CommandEnded(await _explain_end(run, host.ending))
+        assert host.container.steps is not None
+        unreported = run.checkout.unreported
+        steps, needs_all = host.container.steps, not request.skips_unwritable
+        async with run.collecting:
+            unwritten = await write_edits(self._storage, run, steps, edits, needs_all)
+        if unwritten and needs_all:
+            name = min(unwritten)[:200].decode(errors="replace")
+            remedy = "a step without edits can make its folder writable"
+            raise OSError(0, f"the workspace cannot write {name}; {remedy}")
+        removed = {entry.path for entry in edits if entry.kind is not Kind.FOLDER} - set(unwritten)
+        gone = [*removed.intersection(unreported), *list_below(unreported, removed)]
+        return StepProgress(
+            True, unwritten=summarize_paths(unwritten), discarded=summarize_paths(gone)
+        )
 
     async def _poll(self, host: _Host, poll: PollStep, wait_s: float) -> StepProgress:
         run = host.run
-        log, exit_code = await _find_step(host, poll.step).read_log(poll.offset, wait_s)
+        step = _find_step(host, poll.step)
+        log, exit_code = await step.read_log(poll.offset, wait_s)
+        if exit_code is not None and not step.is_explained:
+            await _explain_step(host, step)
         if not run.is_paid():
             await trio.sleep(_FIRST_POLL_SECONDS)
-            return StepProgress(True, self._sales.explain_wait(run))
+            return replace(step.notice, phase=self._sales.explain_wait(run))
         is_frozen = run.state is RunState.FROZEN
         phase = self._sales.explain_wait(run) if is_frozen else run.phase
-        progress = StepProgress(True, phase, log, exit_code)
+        progress = replace(step.notice, phase=phase, log=log, exit_code=exit_code)
         if exit_code is None or poll.known_changes is None or not host.order.idle_s:
             return progress
         with suppress(OSError, InvalidBytes):  # the buyer then asks, and gets the cause
@@ -278,6 +321,36 @@ class StepServer:
         return replace(progress, changes=recipe, chunks=await space.read_if_small(recipe))
 
 
+async def _await_outcome(run: HostedRun) -> Outcome | None:
+    """A run gets its outcome a moment after its processes have ended."""
+    with trio.move_on_after(_OUTCOME_SECONDS):
+        while run.record.outcome is None and not run.state.is_over:
+            await run.news.wait()
+    return run.record.outcome
+
+
+async def _explain_end(run: HostedRun, ending: str = "") -> str:
+    ended = "the workspace has ended" if run.record.is_workspace else "the command has ended"
+    if (outcome := await _await_outcome(run)) and outcome.failure:
+        return f"{ended}: {outcome.failure}"[:TEXT_CHARS_MAX]
+    return ending or ended
+
+
+async def _explain_step(host: _Host, step: HostedStep) -> None:
+    """Add to an ended step's notice why Econode has ended it, or other processes."""
+    remark, failure = host.explain_kills(step), ""
+    shells = host.container.shells
+    has_lost_shell = bool(host.order.idle_s and shells and shells.is_over)
+    if step.exit_code == _KILLED and (host.container.is_killed or has_lost_shell):
+        reason = await _explain_end(host.run, host.ending)
+        if (outcome := host.run.record.outcome) and outcome.exit_code is not None:
+            remark = reason
+        else:
+            failure = reason
+    step.notice = replace(step.notice, remark=remark or step.notice.remark, failure=failure)
+    step.is_explained = True
+
+
 def _find_step(host: _Host, number: int) -> HostedStep:
     if number not in host.steps:
         raise OSError(0, "it no longer has this step")
@@ -285,9 +358,8 @@ def _find_step(host: _Host, number: int) -> HostedStep:
 
 
 def _make_room(host: _Host) -> None:
-    """Raise OSError or CommandEnded unless a further step may start."""
-    if host.nursery is None:
-        raise CommandEnded(host.ending)
+    """Raise OSError unless a further step may start."""
+    assert host.nursery is not None
     if host.container.steps is None:
         raise OSError(0, "it lacks the program setsid, which a step needs")
     ended = [number for number, step in host.steps.items() if step.exit_code is not None]

@@ -1,0 +1,91 @@
+"""Tells which edits can be written into a folder in which a buyer's processes are running.
+
+It only looks, and follows no link. The container does the writing, so a process that changes the
+folder meanwhile can mislead only its own container.
+"""
+
+import os
+import stat
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import ExitStack, suppress
+from dataclasses import dataclass, field
+from functools import cache, partial
+from pathlib import Path
+
+from econode.formats.commands.manifest import Entry, Kind, list_parents
+
+
+@dataclass
+class Writing:
+    """How to write edits. The `blocked` ones are left out, such as those in a read-only folder."""
+
+    edits: list[Entry] = field(default_factory=list)
+    blocked: list[bytes] = field(default_factory=list)
+    removed: set[bytes] = field(default_factory=set)
+    """The paths that must go first. None lies behind a link."""
+    folder_modes: dict[bytes, int] = field(default_factory=dict)
+    """Those of the existing folders on the way, which a copy would otherwise reset."""
+
+
+def _read_status(folder: Path, path: bytes) -> os.stat_result | None:
+    """None if there is nothing, or the way to it leads through anything but open folders."""
+    with suppress(OSError), ExitStack() as opened:
+        descriptor = None
+        for name in (os.fsencode(folder), *filter(None, path.split(b"/"))):
+            descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
+            opened.callback(os.close, descriptor)
+        assert descriptor is not None
+        return os.fstat(descriptor)
+    return None
+
+
+def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes]) -> Writing:
+    """Blocks. The `mounted` paths and their folders cannot be removed."""
+    read = cache(partial(_read_status, folder))
+    fixed = {*mounted, *(parent for path in mounted for parent in list_parents(path))}
+    writing = Writing()
+    for edit in edits:
+        modes = {}
+        for place in (b"", *reversed(list_parents(edit.path))):
+            if (status := read(place)) is None or not stat.S_ISDIR(status.st_mode):
+                break
+            modes[place] = status.st_mode & 0o777
+        else:
+            status = read(place := edit.path)
+        # `place` is now the first path that must change, and the last of `modes` is its folder's.
+        is_reached = place == edit.path
+        is_folder = status is not None and stat.S_ISDIR(status.st_mode)
+        if edit.kind is Kind.DELETED:
+            is_done = not (is_reached and status)
+        else:
+            is_done = edit.kind is Kind.FOLDER and is_folder
+        is_open = bool(modes) and all(mode & stat.S_IXUSR for mode in modes.values())
+        if not (is_open and (is_done or (modes[max(modes)] & stat.S_IWUSR and place not in fixed))):
+            writing.blocked.append(edit.path)
+            continue
+        writing.edits.append(edit)
+        writing.folder_modes |= modes
+        if is_done and status and is_folder:
+            writing.folder_modes[place] = status.st_mode & 0o777
+        if not is_done and (status or (is_reached and edit.kind is not Kind.FOLDER)):
+            writing.removed.add(place)
+    return writing
+
+
+def keep_modes(copy: Path, writing: Writing, entries: Mapping[bytes, Entry]) -> None:
+    """Give the folders of a `copy` with these `entries` the present modes. Raises OSError."""
+    for path, mode in writing.folder_modes.items():
+        if not path or (path in entries and entries[path].kind is Kind.FOLDER):
+            (copy / os.fsdecode(path)).chmod(mode | stat.S_IRUSR | stat.S_IXUSR)
+
+
+def list_unwritten(folder: Path, copy: Path, edits: Iterable[Entry]) -> list[bytes]:
+    """The edits for which `folder` differs from the `copy` that was written over it. Blocks."""
+
+    def describe(top: Path, entry: Entry) -> tuple[int, ...]:
+        if (status := _read_status(top, entry.path)) is None:
+            return ()
+        facts = stat.S_IFMT(status.st_mode), status.st_size, status.st_mtime_ns
+        return facts[: {Kind.FILE: 3, Kind.LINK: 2}.get(entry.kind, 1)]
+
+    return [edit.path for edit in edits if describe(folder, edit) != describe(copy, edit)]
