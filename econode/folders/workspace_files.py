@@ -7,11 +7,12 @@ Steps may come from several threads and programs. Callers hold `lock` from `plan
 during `deliver`.
 """
 
+import hashlib
 import os
-import stat
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
+from itertools import islice
 from typing import NamedTuple
 
 import msgspec
@@ -46,7 +47,7 @@ from econode.folders.scope import Scope
 from econode.folders.sent_repositories import is_sent, split_path
 from econode.folders.shipment import Shipment
 from econode.folders.staging import Download
-from econode.formats.commands.manifest import Entry, Kind, encode_manifest
+from econode.formats.commands.manifest import Entry, Kind, count_bytes, encode_manifest
 from econode.problem import Problem
 from econode.project.filtering import Omission
 from econode.project.policy import Hold
@@ -54,6 +55,7 @@ from econode.project.saved_models import name_set
 
 _WATCHED = (Omission.SECRET, Omission.HIDDEN, Omission.OTHER_IMAGE)
 """The user has not chosen to keep such files at home, so an edit of one is named."""
+_STAMPED_PATHS_MAX = 1_000
 _GIT_STATE = (b"HEAD", b"index", b"logs/HEAD", b"packed-refs", b"refs/tags")
 
 
@@ -70,7 +72,7 @@ class _Notes(msgspec.Struct):
     """The paths of edits that were sent, but not confirmed. The workspace may have any version."""
     turn: int = 0
     """Counts edits and deliveries. Changes that were collected in an earlier turn are stale."""
-    withheld_stamps: dict[bytes, Stamp] = {}
+    withheld_stamps: dict[bytes, bytes] = {}
     """Those of the files that stay at home, when the user was last told of each."""
     tips: dict[bytes, list[bytes]] = {}
     """For each `.git` that was sent, the commits that home had then."""
@@ -88,7 +90,7 @@ class Edits:
     common: Common
     git: StandIns
     git_stamps: list[Stamp] | None
-    withheld_stamps: dict[bytes, Stamp]
+    withheld_stamps: dict[bytes, bytes]
 
 
 class WorkspaceEnded(Problem):
@@ -110,13 +112,20 @@ def note_workspace(shipment: Shipment, job: str) -> None:
     project.history.put(f"job {job}", {WORKSPACE_KEY: msgspec.msgpack.encode(notes)})
 
 
-def _stamp_withheld(project: Project, scan: Scan) -> dict[bytes, Stamp]:
-    stamps = {}
-    for path in (path for path, why in scan.left.items() if why in _WATCHED):
-        with suppress(OSError):
-            if not stat.S_ISDIR((status := os.lstat(os.path.join(project.prefix, path))).st_mode):
-                stamps[path] = make_stamp(status)
-    return stamps
+def _stamp_withheld(project: Project, scan: Scan) -> dict[bytes, bytes]:
+    watched = (path for path, why in scan.left.items() if why in _WATCHED)
+    return {path: _stamp_tree(os.path.join(project.prefix, path)) for path in watched}
+
+
+def _stamp_tree(location: bytes) -> bytes:
+    """A digest that changes with a file, or with one of the first paths in a folder."""
+    walk = () if os.path.islink(location) else os.walk(location)
+    below = (os.path.join(top, x) for top, folders, files in walk for x in (*files, *folders))
+    digest = hashlib.sha256()
+    for each in (location, *islice(below, _STAMPED_PATHS_MAX)):
+        with suppress(OSError):  # it is gone, which also shows in the digest
+            digest.update(repr(make_stamp(os.lstat(each))).encode())
+    return digest.digest()
 
 
 def _read_tips(project: Project, paths: Iterable[bytes], scan: Scan) -> dict[bytes, list[bytes]]:
@@ -193,8 +202,19 @@ class WorkspaceFiles:
     def _read_withheld(self, scan: Scan, common: Common) -> dict[bytes, bytes]:
         """The fingerprints of the shared paths that still exist here, but now stay."""
         tree = LocalTree(self.project, scan.links)
+
+        def read(path: bytes) -> bytes:
+            # The index forgets what stays, and an ignored folder may be too large to read again.
+            with suppress(OSError, KeyError):
+                sent, status = common.sent[path], os.lstat(tree.locate(path))
+                facts = Kind.FILE, status.st_size, status.st_mtime_ns
+                is_same = facts == (sent.kind, count_bytes(sent.recipe), sent.modified_ns)
+                if is_same and not tree.is_behind_link(path):
+                    return fingerprint(sent)
+            return tree.read_fingerprint(path)
+
         paths = (common.list_paths() | common.pending) - scan.entries.keys()
-        return {path: version for path in paths if (version := tree.read_fingerprint(path))}
+        return {path: version for path in paths if (version := read(path))}
 
     def _read_git_stamps(self, scope: Scope, scan: Scan) -> list[Stamp] | None:
         stamps = []

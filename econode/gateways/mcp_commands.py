@@ -164,7 +164,7 @@ class CommandTools:
         if job := next(lost, None):
             job.notes.append("this is the run of your last call, which has the files of that time")
         elif workspace or inside:
-            chosen = {name: x for name, x in given.items() if x is not None and x is not False}
+            chosen = {name: x for name, x in given.items() if x or type(x) is int}
             begin = partial(self._start_step, command, inside, workspace, chosen)
             job = self._follow(_Followed(step=f"-{next(self._step_numbers)}"), begin)
         else:

@@ -52,7 +52,7 @@ class Usage:
         """The number of processes that ran or waited for a core at the last poll."""
         self.unlinked_files = UnlinkedFiles({}, {}, {})
         self.ended_sessions = deque[EndedSession](maxlen=_ENDED_SESSIONS_KEPT)
-        self._dying_session: int | None = None
+        self._dying = set[int]()
         self._cpu_time = CpuTime()
         self._denials = Counter[int]()
         self._double_counted_bytes = self._unlinked_bytes = self._polls_over_limit = 0
@@ -111,14 +111,14 @@ class Usage:
         # A child of vfork shows its parent's memory as its own, and shares shift while forks end.
         is_certain = max(private_bytes.values(), default=0) + other_bytes > self._spec.memory_bytes
         if not self._polls_over_limit:
-            self._dying_session = None
+            self._dying.clear()
         if is_certain or self._polls_over_limit >= _POLLS_OVER_LIMIT_MAX:
             message = f"{self._spec.subject} used too much memory: {self.memory_bytes} bytes"
             failure = make_limit_failure("memory", message, "memory_bytes", self._spec)
-            if not self._end_largest_session(private_bytes, failure.detail):
+            if not self._end_largest_sessions(private_bytes, failure.detail):
                 raise failure
 
-    def _end_largest_session(self, private_bytes: dict[Process, int], reason: str) -> bool:
+    def _end_largest_sessions(self, private_bytes: dict[Process, int], reason: str) -> bool:
         """False unless that may bring a workspace below its limit."""
         is_hopeless = self._polls_over_limit > _POLLS_OVER_LIMIT_MAX + _POLLS_TO_RECOVER
         if is_hopeless or not self._spec.is_workspace:
@@ -130,11 +130,17 @@ class Usage:
                 sizes[process.session] += size
         if not sizes or self._processes.measure_dev_shm() > self._spec.memory_bytes:
             return False
-        if self._dying_session not in sizes:  # else its memory is still being freed
-            self._dying_session = max(sizes, key=sizes.__getitem__)
-            self.ended_sessions.append(EndedSession(self._dying_session, reason))
-        assert self._dying_session is not None
-        self._processes.signal_session(self._dying_session, signal.SIGKILL)
+        # Those that are dying come first, since their memory is still being freed.
+        excess = self.memory_bytes - self._spec.memory_bytes
+        for session in sorted(sizes, key=lambda x: (x in self._dying, sizes[x]), reverse=True):
+            if session not in self._dying:
+                self._dying.add(session)
+                self.ended_sessions.append(EndedSession(session, reason))
+            if (excess := excess - sizes[session]) <= 0:
+                break
+        for process in private_bytes:
+            if process.session in self._dying:
+                self._processes.send_signal(process.pid, signal.SIGKILL)
         self._survey_at_s = 0.0
         return True
 

@@ -27,6 +27,7 @@ from node.problem import Problem
 Entries = Mapping[bytes, Entry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 _BYTES_PER_ENTRY = 4_096
+_TO_LIST = stat.S_IRUSR | stat.S_IXUSR
 _SETTLED_NS = 2_000_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 
@@ -182,7 +183,9 @@ class Checkout:
             if is_over or self._collected.deletions != self._store.deletions:
                 self._collected = _Collected(self._store.deletions)
             walk.earlier = self._collected.files
-            walk.visit_folder(None, self._prefix[:-1], b"")
+            top = self._prefix[:-1]
+            with walk.unlock(None, top, os.lstat(top), _TO_LIST):
+                walk.visit_folder(None, top, b"")
             mount_parents = {parent for path in mounted for parent in manifest.list_parents(path)}
             changed = (entry for path, entry in walk.entries.items() if base.get(path) != entry)
             changes = [entry for entry in changed if entry.path not in mount_parents]
@@ -210,7 +213,7 @@ class Checkout:
 
 
 @contextmanager
-def _lend_rights(folder: int, name: bytes, rights: int) -> Iterator[None]:
+def _lend_rights(folder: int | None, name: bytes, rights: int) -> Iterator[None]:
     """The change goes by a descriptor, since a process could put a link in the path's place."""
     with ExitStack() as undo:
         descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=folder)
@@ -277,7 +280,7 @@ class _Walk:
             self.skipped += 1
         elif stat.S_ISDIR(status.st_mode):
             self.entries[path] = Entry(path, Kind.FOLDER)
-            with self._unlock(folder, name, status, stat.S_IRUSR | stat.S_IXUSR):
+            with self.unlock(folder, name, status, _TO_LIST):
                 self.visit_folder(folder, name, path + b"/")
         elif stat.S_ISLNK(status.st_mode):
             self.entries[path] = Entry(path, Kind.LINK, os.readlink(name, dir_fd=folder))
@@ -286,8 +289,8 @@ class _Walk:
         else:
             self.to_remove.append(path)
 
-    def _unlock(
-        self, folder: int, name: bytes, status: os.stat_result, rights: int
+    def unlock(
+        self, folder: int | None, name: bytes, status: os.stat_result, rights: int
     ) -> AbstractContextManager[None]:
         """A running command may have taken the rights away that this user needs to read a path."""
         if self._has_command_ended or status.st_mode & rights == rights or not os.geteuid():
@@ -313,7 +316,7 @@ class _Walk:
             os.chmod(name, 0o600, dir_fd=folder)
         if is_unreadable or status.st_nlink > 1:
             self.to_remove.append(path)
-        with self._unlock(folder, name, status, stat.S_IRUSR):
+        with self.unlock(folder, name, status, stat.S_IRUSR):
             descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
         try:
             recipe = b"".join(

@@ -27,16 +27,31 @@ class Writing:
     """Those of the existing folders on the way, which a copy would otherwise reset."""
 
 
+def _open(folder: Path, path: bytes, opened: ExitStack) -> int:
+    """Raises OSError if the way leads through anything but folders that can be entered."""
+    descriptor = None
+    for name in (os.fsencode(folder), *filter(None, path.split(b"/"))):
+        descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
+        opened.callback(os.close, descriptor)
+    assert descriptor is not None
+    return descriptor
+
+
 def _read_status(folder: Path, path: bytes) -> os.stat_result | None:
-    """None if there is nothing, or the way to it leads through anything but open folders."""
     with suppress(OSError), ExitStack() as opened:
-        descriptor = None
-        for name in (os.fsencode(folder), *filter(None, path.split(b"/"))):
-            descriptor = os.open(name, os.O_PATH | os.O_NOFOLLOW, dir_fd=descriptor)
-            opened.callback(os.close, descriptor)
-        assert descriptor is not None
-        return os.fstat(descriptor)
+        return os.fstat(_open(folder, path, opened))
     return None
+
+
+def _can_empty(folder: Path, path: bytes) -> bool:
+    def refuse(error: OSError) -> None:
+        raise error
+
+    with suppress(OSError, RecursionError), ExitStack() as opened:
+        walk = os.fwalk(onerror=refuse, dir_fd=_open(folder, path, opened))
+        modes = (os.fstat(each).st_mode for _, folders, files, each in walk if folders or files)
+        return all(mode & stat.S_IRWXU == stat.S_IRWXU for mode in modes)
+    return False
 
 
 def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes]) -> Writing:
@@ -60,7 +75,11 @@ def plan_writing(folder: Path, edits: Iterable[Entry], mounted: Collection[bytes
         else:
             is_done = edit.kind is Kind.FOLDER and is_folder
         is_open = bool(modes) and all(mode & stat.S_IXUSR for mode in modes.values())
-        if not (is_open and (is_done or (modes[max(modes)] & stat.S_IWUSR and place not in fixed))):
+        may_change = is_open and modes[max(modes)] & stat.S_IWUSR and place not in fixed
+        # A folder goes whole or not at all, since the buyer keeps its results only if it has gone.
+        if may_change and is_folder and not is_done:
+            may_change = _can_empty(folder, place)
+        if not (may_change or (is_open and is_done)):
             writing.blocked.append(edit.path)
             continue
         writing.edits.append(edit)

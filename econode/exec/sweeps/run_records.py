@@ -225,7 +225,8 @@ class Audit:
         for path in self.changed:
             for name in (path, *list_parents(path)):
                 self._changed_below[name].add(path)
-        self._changed_data = self.changed.intersection(start.data)
+        # The runs have succeeded without a new file, such as one that a failed input lacked.
+        self._changed_data = self.changed.intersection(start.data, start.listing)
         named = self.list_changed_in(name for record in records for name in record.plan.names)
         self._of_any_run = self.changed.intersection(start.written) - named
 

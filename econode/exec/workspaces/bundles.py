@@ -88,8 +88,8 @@ class Bundler:
                 return b""
             file.seek(0)
             if exit_code or file.read(len(_SIGNATURES[0])) not in _SIGNATURES:
-                cause = errors.decode(errors="replace").strip() or "git has made no bundle"
-                raise Problem("undelivered", cause)
+                cause = errors.decode(errors="replace").strip() or "no bundle"
+                raise Problem("undelivered", f"the partner says: {cause!r}")
             run, name = f"{self._job}-git", os.path.join(top, b"commits.bundle")
             with self._history.lock_folder():
                 return HeldResults(self._project).replace_file(run, name, source)

@@ -22,6 +22,12 @@ from econode.folders.workspace_files import Edits, WorkspaceFiles
 _KEY = b"git setup"
 _ANONYMOUS = b"Econode workspace", b"workspace@econode.invalid"
 _OWN_FILES = ":(glob)**/.econode*"
+_NO_GIT = 127
+"""A step that needs git then says so itself."""
+_FAILED = (
+    "git there could not be told which files stay here, so a commit could delete them;"
+    " is there a .git/index.lock?"
+)
 _PATHS_PER_LINE = 100
 _SCRIPT_BYTES_MAX = 100_000
 """Linux takes no longer argument."""
@@ -35,8 +41,13 @@ class GitSetup:
     left: set[bytes]
     """The paths that stay at home."""
 
-    def note_done(self) -> None:
-        self.history.put(f"job {self.job}", {_KEY: msgspec.msgpack.encode(self.left)})
+    def finish(self, exit_code: int | None) -> str:
+        """Returns a warning, or nothing. The next step repeats a script that has failed."""
+        if exit_code == 0:
+            self.history.put(f"job {self.job}", {_KEY: msgspec.msgpack.encode(self.left)})
+            return ""
+        self.history.forget(f"job {self.job}", [_KEY])
+        return "" if exit_code == _NO_GIT else _FAILED
 
 
 def plan_setup(files: WorkspaceFiles, job: str, edits: Edits) -> GitSetup | None:
@@ -58,7 +69,7 @@ def plan_setup(files: WorkspaceFiles, job: str, edits: Edits) -> GitSetup | None
             locations = sorted(project.prefix + path for path in paths)
             inner = [x for x in locations if is_within(x, top) and x in tracked]
             lines += _mark(top, inner, is_absent)
-    script = os.fsencode("\n".join(lines))
+    script = os.fsencode("\n".join(["set -e", *lines]))
     if len(script) > _SCRIPT_BYTES_MAX:  # the other files then show as deleted
         script = script[:_SCRIPT_BYTES_MAX].rpartition(b"\n")[0]
     return GitSetup(script, project.history, job, left)

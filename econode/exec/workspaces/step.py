@@ -86,11 +86,9 @@ class Step:
         except SellerFailed as refusal:
             if refusal.cause != RefusalCause.HAS_ENDED:
                 raise
-            raise explain_end(self._seller.link, self._job, refusal.reason) from None
-        if progress.remark:
-            self._display.print_status(progress.remark)
+            raise explain_end(self._seller.link, self._job, refusal.detail) from None
         if progress.failure:
-            raise explain_end(self._seller.link, self._job, progress.failure)
+            raise explain_end(self._seller.link, self._job, self._quote(progress.failure))
         assert progress.exit_code is not None
         self._display.note_state(progress.exit_code)
         if self._files is not None:
@@ -127,10 +125,12 @@ class Step:
             with suppress(Problem):
                 step.send_signal(signal.SIGKILL, _SIGNAL_SECONDS)
             raise
-        if progress.remark:
-            self._display.print_status(progress.remark)
         assert progress.exit_code is not None
         return progress.exit_code
+
+    def _quote(self, text: str) -> str:
+        """A seller's words must not pass for Econode's advice."""
+        return f"{self._seller.name} says: {text!r}"
 
     def _start(self, request: StartStep) -> StepProgress:
         if self._files is None:
@@ -189,9 +189,8 @@ class Step:
             self._display.print_status(line)
         if setup is None:
             return progress
-        # It fails in a workspace without git, whose steps then say so themselves.
-        self._follow(first.step, progress, lambda *_: None)
-        setup.note_done()
+        if line := setup.finish(self._follow(first.step, progress, lambda *_: None).exit_code):
+            self._display.print_status(line)
         return self._ask_until_started(replace(request, known_changes=self._known))
 
     def _upload(self, files: WorkspaceFiles, edits: Edits) -> tuple[bytes, list[bytes]]:
@@ -224,6 +223,8 @@ class Step:
             for stream, data in messages.split_log(progress.log):
                 write(stream, data)
             if progress.exit_code is not None:
+                if progress.remark:
+                    self._display.print_status(self._quote(progress.remark))
                 return progress
             if progress.phase:
                 self._display.print_status_once(f"{self._seller.name}: {progress.phase}")

@@ -108,6 +108,8 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """The buyer takes the inputs of a paused array elsewhere. Since 0.6.0."""
     names_ended_programs: bool
     """The buyer tells its user of a single command's `ended_programs`. Since 0.6.0."""
+    reads_remarks: bool
+    """The buyer tells its user of a step's `remark`. Since 0.7.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -118,4 +120,5 @@ class BuyerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             declines_gpus=revision >= _REVISION_OF_QUEUE,
             heeds_pauses=revision >= _REVISION_OF_CHAINS,
             names_ended_programs=revision >= _REVISION_OF_IMAGES,
+            reads_remarks=revision >= _REVISION_OF_SYSTEMS,
         )

@@ -25,7 +25,8 @@ from tests.waiting import wait_until
 
 # ruff: noqa: F811 (the fixtures `lab` and `user`)
 COMMIT = "git add -A; git -c user.name=Ann -c user.email=ann@example.org commit -qm"
-REPOSITORY = f"git init -q -b main; echo 1 >a.py; echo econode-results >.gitignore; {COMMIT} first"
+IGNORE = r"printf 'econode-results\n.venv' >.gitignore"
+REPOSITORY = f"git init -q -b main; echo 1 >a.py; {IGNORE}; {COMMIT} first"
 GREEDY = "python3 -c 'import time; x = b\"x\" * (600 << 20); time.sleep(60)'"
 
 
@@ -102,6 +103,10 @@ def test_git_begins_to_work_once_the_user_sends_it(user):
         done = sh(space, "git commit -qam second; git log --format=%s", check=True)
         assert done.stdout == "second\nfirst\n"
         assert "second" in follow_advice(user.folder, done.summary.notes)
+        sh(space, "touch .git/index.lock")
+        (user.folder / "a.py").write_text('password = "tr0ub4dor3x"')
+        assert "index.lock" in sh(space, "rm .git/index.lock").summary.notes[-1]
+        assert "index.lock" not in " ".join(sh(space, "true").summary.notes)
         late = "until [ -e /tmp/go ]; do sleep .05; done; git commit -qm late --allow-empty"
         sh(space, f"({late}; echo ok) &")
         with commands.start(["sh", "-c", "touch /tmp/go; sleep 999"], inside=space.job) as step:
@@ -115,10 +120,12 @@ def test_a_step_that_uses_too_much_memory_ends_alone(user):
         sh(space, "sleep 999 >/dev/null 2>&1 & echo $! >/tmp/pid")
         done = sh(space, GREEDY)
         assert done.returncode == 137
-        assert re.match("this step was ended, since .* too much memory", done.summary.notes[0])
+        assert re.search("this step was ended, since .* too much memory", done.summary.notes[0])
+        many = f'for x in 1 2 3 4 5 6; do setsid -w {GREEDY} & pids="$pids $!"; done; wait $pids'
+        assert sh(space, many).returncode == 137
         done = sh(space, f"setsid -w {GREEDY}; kill -0 $(cat /tmp/pid)")
         assert done.returncode == 0
-        assert done.summary.notes[0].startswith("a background process was ended")
+        assert "says: 'a background process was ended" in done.summary.notes[0]
 
 
 def test_each_step_names_why_the_whole_workspace_has_ended(lab, user):
@@ -145,7 +152,7 @@ async def test_two_chats_keep_their_workspaces_apart(lab, user):
         run = partial(call, agent, "run_command")
         assert "not started through MCP" in await run(command="env", inside=owners)
         user.type("job", "cancel", owners)
-        first = await run(command="echo 1 >/tmp/mine", workspace=True, budget=50, cores=1)
+        first = await run(command="echo 1 >/tmp/mine", workspace=True, budget=50, cores=1, gpus=0)
         first = first["workspace"]
         assert (await run(command="cat /tmp/mine", inside=first))["output"] == "1\n"
         second = (await run(command="test ! -e /tmp/mine", workspace="new", cores=1))["workspace"]

@@ -127,7 +127,9 @@ async def test_an_agent_blames_nobody_and_stays_with_the_owners_partners(user):
     async with connect("liar") as agent:
         assert "has not run" in await call(agent, "run_command", command=LIE, check=True)
     async with connect("liar", "one", "two") as agent:
-        done = await call(agent, "run_command", command=LIE, check=True, each=list("abcdef"))
+        done = await call(
+            agent, "run_command", command=f": {{}}; {LIE}", check=True, each=list("abcdef")
+        )
         assert (done["check"][:9], done["output"]) == ("outvoted:", "sum 41\n" * 6)
     assert user.read_loss("liar") == 0
 

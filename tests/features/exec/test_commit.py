@@ -348,7 +348,7 @@ def test_a_repository_that_goes_whole_needs_no_stand_in(tmp_path):
     assert "commit" not in trip.screen.read()
 
 
-TRACKERS = "mlflow-skinny==3.19.0 sacred==0.8.7 setuptools_scm==10.3.4 setuptools<80"
+TRACKERS = "mlflow-skinny==3.19.0 sacred==0.8.7 setuptools_scm==10.3.4 setuptools<80 gitpython<3.2"
 RECORD = """
 import os, sacred, setuptools_scm
 from mlflow.tracking.context.git_context import GitRunContext

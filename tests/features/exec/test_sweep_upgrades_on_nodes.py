@@ -70,6 +70,8 @@ def test_unfinished_work_outlasts_each_sides_upgrade(pair):
             120,
         )
         pair.wait_done(buyer, queued)
+        # The node learns from the seller that a job of release 0.4.0 is unfetched.
+        pair.wait(buyer, lambda node, job=queued: node.jobs.get(job)["unfetched"], "list its job")
         assert "4 of 4 done" in pair.run(buyer, "job", "fetch", "--all")
         assert pair.read(buyer, "queued.csv") == "once\n"
         assert [pair.read(buyer, f"{buyer}{number}.txt") for number in range(4)] == ["ok\n"] * 4

@@ -241,7 +241,7 @@ def test_a_held_file_pauses_a_chain_across_sellers_until_it_is_accepted(night, u
     on = {name: ("--on", night.lab.peer_ids[name]) for name in NAMES[1:]}
     first = start(user, "echo 1 >plain.csv; echo 2 >model.pkl", *on["one"])
     out, text = user.sh("cat plain.csv model.pkl >b.csv", "--detach", "--after", first, *on["two"])
-    assert "needs your node" in text
+    assert "must be on then" in text
     second = out.strip()
     third = start(user, "cat model.pkl b.csv >c.csv", "--after", second, *on["one"])
     wait_for(user, second, lambda job: job["chain"] == "paused", "the pause")
@@ -311,10 +311,11 @@ def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night,
 
 
 def test_collected_results_come_while_their_seller_is_off(night, user):
-    job = detach(user, "echo log $0; seq 99999 >$0.txt", "ab", "--on", night.lab.peer_ids["two"])
+    script = "echo log $0; seq -f $0%g 99999 >$0.txt"  # equal files would be stored once
+    job = detach(user, script, "ab", "--on", night.lab.peer_ids["two"])
     user.type("job", "wait", job)
     depot = night.lab.folder / "buyer/commands"
-    wait_until(lambda: sum(x.stat().st_size for x in depot.glob("depot*")) > 500_000, "them", 60)
+    wait_until(lambda: sum(x.stat().st_size for x in depot.glob("depot*")) > 1_370_000, "them", 60)
     wait_until(lambda: user.type("job", "logs", job)[0].count("log") == 2, "the logs", 60)
     night.switch_off("two")
     try:

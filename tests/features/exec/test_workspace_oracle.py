@@ -5,7 +5,10 @@ from dataclasses import replace
 
 import pytest
 
+from econode.errors import Error
 from econode.folders.reconciling import reconcile
+from econode.gateways.mcp_workspaces import Lineage
+from tests.features.exec.trips import shell
 from tests.features.exec.workshop import Workshop
 from tests.features.exec.workspace_oracle import PROJECT, WorkspaceOracle
 
@@ -56,3 +59,25 @@ def test_the_oracle_finds_a_planted_fault(tmp_path, monkeypatch, name):
     monkeypatch.setattr(target, planted)
     with pytest.raises(AssertionError, match=finding):
         play_all()
+
+
+def test_a_folder_that_cannot_go_whole_keeps_the_workspaces_files(tmp_path, monkeypatch):
+    way = Workshop(tmp_path, monkeypatch, "mkdir -p d/fixed; touch d/fixed/a.csv .project-root")
+    way.step("echo 1 >d/new.py; chmod 555 d/fixed")
+    shell(way.folder, "rm -r d")
+    output, text = way.step("cat d/new.py; chmod 755 d/fixed")
+    assert (output, "cannot take your edits of d," in text) == ("1\n", True)
+    assert "changed on both sides: d/new.py" in way.step("true")[1]
+
+
+def test_an_edit_in_a_folder_that_stays_is_named_once(tmp_path, monkeypatch):
+    way = Workshop(tmp_path, monkeypatch, "mkdir .ci; echo 1 >.ci/a.toml; touch .project-root")
+    shell(way.folder, "echo 22 >.ci/a.toml")
+    assert [way.step("true")[1] for _ in "12"] == ["staying here: .ci (it is hidden)", ""]
+
+
+def test_a_replacement_keeps_its_options_and_what_is_left_of_the_budget():
+    lineage = Lineage({"budget": 50, "tools": ["git"]}, ["a" * 64])
+    assert lineage.plan_replacement({"budget": 50}, 19.5) == {"budget": 30, "tools": ["git"]}
+    with pytest.raises(Error, match="has used its budget of 50"):
+        lineage.plan_replacement({}, 49.5)

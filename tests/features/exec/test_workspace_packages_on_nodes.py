@@ -8,6 +8,7 @@ import subprocess
 import sysconfig
 import venv
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -17,9 +18,11 @@ from devnet.conda_channel import publish
 from econode.machine.package_index import find_uv
 from econode.workspace import Workspace
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.exec.test_interfaces_on_nodes import _as_the_user  # noqa: F401
+from tests.features.exec.test_agent_workspaces_on_nodes import REPOSITORY, follow_advice
+from tests.features.exec.test_interfaces_on_nodes import _as_the_user, call, connect_agent  # noqa: F401
 from tests.features.exec.test_on_nodes import user  # noqa: F401
 from tests.features.exec.test_workspaces_on_nodes import sh
+from tests.features.exec.trips import shell
 from tests.features.native.wheels import write_wheel
 from tests.waiting import wait_until
 
@@ -156,3 +159,25 @@ def test_node_modules_is_a_writable_copy(user):
         sh(space, "cd node_modules; echo 2 >a/index.js; cp -r a b", check=True)
         assert sh(space, "cat node_modules/*/index.js").stdout == "2\n2\n"
     assert (module.read_text(), os.listdir(module.parents[1])) == ("1\n", ["a"])
+
+
+async def test_an_agent_installs_a_wheel_mends_a_test_and_commits(lab, user):
+    copy_pip(user.folder)
+    wheel = write_package(user.folder, "new", "1.0").name
+    venv.create(user.folder / ".venv", symlinks=True)
+    user.variables["PATH"] = f"{user.folder}/.venv/bin:{user.variables['PATH']}"
+    (user.folder / "test_a.py").write_text("import new\nassert 6 * 9 == 42\n")
+    shell(user.folder, f"echo '!.git' >.econodeignore; {REPOSITORY}")
+    seller = lab.type("seller", "id")["peer_id"]
+    async with connect_agent(user, "--folder", ".", "--partner", seller) as agent:
+        done = await call(agent, "run_command", command="python test_a.py", workspace="new")
+        assert "No module named 'new'" in done["output"]
+        step = partial(call, agent, "run_command", workspace=done["workspace"])
+        done = await step(command=f"{INSTALLERS['pip'][0]} {wheel} && python test_a.py")
+        assert "AssertionError" in done["output"]
+        mend = "sed -i s/9/7/ test_a.py && python test_a.py"
+        done = await step(command=f"{mend} && git commit -am Mend")
+        assert done["exit_code"] == 0
+    assert "+assert 6 * 7 == 42" in follow_advice(user.folder, done["notes"])
+    assert "6 * 9" in (user.folder / "test_a.py").read_text()
+    user.wait_idle()

@@ -12,7 +12,7 @@ from econode.folders.chunking import cut_bytes
 from econode.folders.undoing import undo
 from econode.folders.workspace_files import WorkspaceFiles, note_workspace
 from econode.formats.commands import messages
-from econode.formats.commands.manifest import encode_manifest, make_key
+from econode.formats.commands.manifest import encode_manifest, make_key, split_keys
 from econode.formats.commands.messages import STDERR, STDOUT
 from econode.formats.commands.states import RunState
 from node.containers import steps
@@ -76,6 +76,10 @@ class Workshop:
                 return await self.server.handle(self.run, request)
 
         return messages.decode(messages.encode(trio.run(handle)), kind)
+
+    def ask_all(self, requests, _):
+        recipes = (messages.decode(data, messages.Get).recipe for data in requests)
+        return [messages.Chunks(self.space.store.get(split_keys(x))) for x in recipes]
 
     def open_space(self, _):
         return self.space
