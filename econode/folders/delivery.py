@@ -222,9 +222,14 @@ class Delivery:
             # A job of release 0.4.0 has no list of what stayed, and a part lacks other inputs.
             seeks_new = bool(self._baseline.terms.sent_ns) and not self._run.part
             edits = times.find_edits(self._tree, self._baseline, self._is_own_work, seeks_new)
-        self.report.remarks |= dict.fromkeys(edits.keys() - changes.keys(), _EDITED)
+        unseen = (path for path in edits.keys() - changes.keys() if not is_version_control(path))
+        self.report.remarks |= dict.fromkeys(filter(self._differs_from_sent, unseen), _EDITED)
         corrected = times.correct_times(changes.values(), edits.values())
         return {entry.path: entry for entry in corrected}
+
+    def _differs_from_sent(self, path: bytes) -> bool:
+        sent = self._baseline.sent.get(path)
+        return sent is None or fingerprint(sent) != self._tree.read_fingerprint(path)
 
     def _is_own_work(self, path: bytes) -> bool:
         """Whether this machine's version of a path came from this job, or was its start."""

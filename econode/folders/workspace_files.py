@@ -76,6 +76,8 @@ class _Notes(msgspec.Struct):
     """Those of the files that stay at home, when the user was last told of each."""
     tips: dict[bytes, list[bytes]] = {}
     """For each `.git` that was sent, the commits that home had then."""
+    has_begun: bool = False
+    """Whether a step has started."""
 
 
 @dataclass(frozen=True)
@@ -91,6 +93,7 @@ class Edits:
     git: StandIns
     git_stamps: list[Stamp] | None
     withheld_stamps: dict[bytes, bytes]
+    is_first: bool
 
 
 class WorkspaceEnded(Problem):
@@ -181,7 +184,8 @@ class WorkspaceFiles:
             )
             home = Home(scan.entries, self._read_withheld(scan, common))
         if baseline.is_delivered:
-            raise WorkspaceEnded("not-found", f"the workspace {self._job} has ended")
+            detail = f"the workspace {self._job} has ended: it was closed, or idle for too long"
+            raise WorkspaceEnded("not-found", detail)
         result = reconcile(home, notes.changes, common)
         edits = {entry.path: entry for entry in result.edits}
         git = StandIns(notes.git)
@@ -197,7 +201,17 @@ class WorkspaceFiles:
         news = {*edited, *(scan.left.keys() - baseline.terms.withheld)}.difference(result.stale)
         withheld = {path: scan.left[path] for path in news}
         found = result.stale, result.diverged
-        return Edits(list(edits.values()), withheld, *found, scan, common, git, stamps, now)
+        return Edits(
+            list(edits.values()),
+            withheld,
+            *found,
+            scan,
+            common,
+            git,
+            stamps,
+            now,
+            not notes.has_begun,
+        )
 
     def _read_withheld(self, scan: Scan, common: Common) -> dict[bytes, bytes]:
         """The fingerprints of the shared paths that still exist here, but now stay."""
@@ -247,7 +261,7 @@ class WorkspaceFiles:
         """Record that the workspace has taken the edits. The `unwritten` ones stay pending."""
         notes = self._load()
         stamps = edits.git_stamps, edits.withheld_stamps
-        is_same = stamps == (notes.git_stamps, notes.withheld_stamps)
+        is_same = notes.has_begun and stamps == (notes.git_stamps, notes.withheld_stamps)
         if is_same and not (edits.entries or edits.withheld or edits.stale):
             return Displaced([], set())
         written = {entry.path: entry for entry in edits.entries if entry.path not in unwritten}
@@ -267,6 +281,7 @@ class WorkspaceFiles:
         unsettled = {path: notes.git[path] for path in notes.pending & notes.git.keys()}
         notes.git = unsettled | edits.git.entries
         notes.git_stamps, notes.withheld_stamps = stamps
+        notes.has_begun = True
         notes.tips |= _read_tips(self.project, written, edits.scan)
         self._save(notes)
         return Displaced(held, lost - {each.entry.path for each in held})

@@ -81,6 +81,9 @@ class _Followed:
     error: Error | None = None
     is_settled: anyio.Event = field(default_factory=anyio.Event)
     has_ended: anyio.Event = field(default_factory=anyio.Event)
+    is_read: bool = False
+    """Whether a call has returned its end."""
+    starting: anyio.CancelScope = field(default_factory=anyio.CancelScope)
 
 
 def add_options(tool: _F) -> _F:
@@ -236,6 +239,8 @@ class CommandTools:
                     job = await self._open_workspace(lineage, given, step)
                 finally:
                     self._workspaces.drop_if_unused(lineage)
+        step.id = job  # a step may wait long for its job's turn, and the agent needs an id
+        step.is_settled.set()
         return await self._spawn(make_step_request(job, ("sh", "-c", line), {}))
 
     async def _open_workspace(
@@ -279,10 +284,10 @@ class CommandTools:
         return await self._report(found, anyio.current_time() + wait_seconds, offset)
 
     def _find_latest(self) -> _Followed | None:
-        steps = [job for job in self._jobs if job.step and not job.has_ended.is_set()]
+        steps = [job for job in self._jobs if job.step and job.id and not job.is_read]
         if len({job.id for job in steps}) > 1:
             remedy = "give `job`; if run_command has timed out, repeat that call"
-            raise Error("invalid-request", "steps run in several containers", remedy=remedy)
+            raise Error("invalid-request", "steps of several containers are unread", remedy=remedy)
         return self._latest
 
     async def fetch_files(self, job: _JobId) -> CommandResult:
@@ -304,6 +309,8 @@ class CommandTools:
         found = await self._find(job)
         if found.step and found.command is not None:
             found.command.send_signal(signal.SIGKILL)
+        elif found.step:
+            found.starting.cancel()
         try:
             return await self._report(found, anyio.current_time() + WAIT_S, None)
         except CommandFailed as failure:  # it had not begun, which is no failure of this call
@@ -353,7 +360,11 @@ class CommandTools:
 
     async def _attend(self, job: _Followed, begin: Callable[[], Awaitable[AsyncCommand]]) -> None:
         try:
-            async with await begin() as job.command:
+            with job.starting:
+                job.command = await begin()
+            if job.command is None:
+                raise Error("job-cancelled", "the step was cancelled before its start")
+            async with job.command:
                 job.id = job.command.job
                 job.is_settled.set()
                 assert job.command.stdout is not None
@@ -380,6 +391,7 @@ class CommandTools:
         if offset is None or offset >= job.transcript.length:
             with anyio.move_on_after(until - anyio.current_time()):
                 await job.has_ended.wait()
+        job.is_read = job.has_ended.is_set()
         if job.error is not None:
             raise job.error
         summary = job.summary or await self._describe_running(job.id)

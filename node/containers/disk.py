@@ -75,6 +75,8 @@ class DiskQuota:
     def _measure_growth(self) -> int:
         try:
             size = self._walk(ENTRIES_MAX)
+        except folders.Unreadable:  # tests of permissions make such folders
+            return max(self._growth_bytes, self._measure_space_lost())
         except folders.Unmeasurable as error:
             raise RunFailed("crashed", f"{self._spec.subject} made {error}") from None
         if self._initial_bytes is None:

@@ -26,6 +26,10 @@ class Unmeasurable(Exception):
     """Raised for folders with too many entries, or with subfolders that cannot be read."""
 
 
+class Unreadable(Unmeasurable):
+    """Raised for a subfolder whose rights keep this user out."""
+
+
 class Reserve:
     """Watches a disk's free space, of which a minimum must remain for the node.
 
@@ -81,7 +85,8 @@ def measure(
                     if (entries := entries + 1) > entries_max:
                         raise Unmeasurable(f"more than {entries_max} files")
     except OSError as error:
-        raise Unmeasurable(f"a folder that cannot be read ({error.strerror})") from None
+        kind = Unreadable if isinstance(error, PermissionError) else Unmeasurable
+        raise kind(f"a folder that cannot be read ({error.strerror})") from None
     return size
 
 

@@ -46,7 +46,8 @@ def find_installed(python: str) -> list[Interpreter]:
         if os.path.isabs(folder) and Path(folder) != pyenv / "shims"
     ]
     programs = [shutil.which(f"python{python}", path=folder) for folder in folders]
-    programs += map(str, pyenv.glob(f"versions/*/bin/python{python}"))
+    with suppress(OSError):  # it may be another user's
+        programs += map(str, pyenv.glob(f"versions/*/bin/python{python}"))
     with suppress(Error, OSError, subprocess.SubprocessError):
         managed = _run_for_output([package_index.find_uv(), "python", "dir", "--color=never"])
         programs += list_managed(Path(os.fsdecode(managed.strip())), python)

@@ -3,8 +3,9 @@
 from collections.abc import Collection, Iterator
 
 from econode.exec.path_names import PathNames
+from econode.folders.reconciling import is_changed, list_replaced
 from econode.folders.workspace_files import Displaced, Edits
-from econode.formats.commands.manifest import list_parents
+from econode.formats.commands.manifest import Kind, list_parents
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.text.wording import Text
 
@@ -14,6 +15,7 @@ _UNNAMED = (Omission.EDITOR, Omission.IGNORED, Omission.ENVIRONMENT)
 def describe_edits(
     names: PathNames, edits: Edits, displaced: Displaced, unwritten: Collection[bytes]
 ) -> Iterator[Text]:
+    yield from _describe_start(names, edits)
     if displaced.held:
         paths = names.summarize({held.entry.path for held in displaced.held})
         yield (
@@ -37,6 +39,26 @@ def describe_edits(
         yield f"a step has changed the workspace's {paths}, so your commits no longer go there"
     if named := {x: why.value for x, why in edits.withheld.items() if why not in _UNNAMED}:
         yield "staying here: " + names.summarize_reasons(named)
+
+
+def _describe_start(names: PathNames, edits: Edits) -> Iterator[Text]:
+    """Held results that hide a file of the user's are named at each step, and others once."""
+    entries, overlay = edits.scan.entries, edits.common.overlay
+    written = {entry.path: entry for entry in edits.entries}
+    kept = overlay.keys() - list_replaced(overlay, written)
+    hiding = {x for x in kept & entries.keys() if is_changed(entries[x], overlay[x])}
+    files = {path for path in kept if overlay[path].kind is not Kind.FOLDER}
+    if paths := files if edits.is_first else files & hiding:
+        yield (
+            f"this workspace continues from held results: {names.summarize(paths)}. To begin the"
+            f" next one from your own files, delete them in {RESULTS_FOLDER}"
+        )
+    if not edits.is_first:
+        return
+    if (git := entries.get(b".git")) and git.kind is Kind.FILE:
+        yield "git does not work there, since .git only points to a repository that stays here"
+    if git and git.kind is Kind.FOLDER and Omission.SECRET in edits.scan.left.values():
+        yield "whatever you have committed has gone with .git, even of the files that stay here"
 
 
 def _explain_withheld(path: bytes, edits: Edits) -> str:

@@ -80,7 +80,8 @@ def test_commits_come_home_as_a_bundle_and_change_nothing(user):
         shell(user.folder, f"echo 2 >a.py; {COMMIT} second; echo 3 >a.py")
         before = read_git(user.folder)
         done = sh(space, "git status --short; git diff | tail -n1; git log --format=%s", check=True)
-        assert (done.stdout, done.summary.notes) == (" M a.py\n+3\nsecond\nfirst\n", [])
+        assert done.stdout == " M a.py\n+3\nsecond\nfirst\n"
+        assert "has gone with .git" in done.summary.notes[0]
         assert not sh(space, "git switch -qc fix; git add a.py", check=True).summary.notes
         done = sh(space, "git commit -qm third; git init -q inner", check=True)
         bundle = f"econode-results/{space.job[:12]}-git/commits.bundle"
@@ -105,7 +106,7 @@ def test_git_begins_to_work_once_the_user_sends_it(user):
         assert "second" in follow_advice(user.folder, done.summary.notes)
         sh(space, "touch .git/index.lock")
         (user.folder / "a.py").write_text('password = "tr0ub4dor3x"')
-        assert "index.lock" in sh(space, "rm .git/index.lock").summary.notes[-1]
+        assert "index.lock" in " ".join(sh(space, "rm .git/index.lock").summary.notes)
         assert "index.lock" not in " ".join(sh(space, "true").summary.notes)
         late = "until [ -e /tmp/go ]; do sleep .05; done; git commit -qm late --allow-empty"
         sh(space, f"({late}; echo ok) &")
@@ -167,6 +168,20 @@ async def test_two_chats_keep_their_workspaces_apart(lab, user):
         assert 0 < read_job(lab, again["workspace"])["budget"] <= 50
         assert "other options" in await run(command="true", workspace=first, cores=2)
         assert "no workspace" in await run(command="true", workspace=owners)
+    user.wait_idle()
+
+
+async def test_an_agent_learns_of_held_code_and_of_a_wait(lab, user):
+    (user.folder / "t.py").write_text("assert False")
+    user.sh("echo pass >t.py")
+    async with connect_agent(user, "--folder", ".") as agent:
+        run = partial(call, agent, "run_command", command="python3 t.py")
+        for workspace in ("new", True):
+            done = await run(workspace=workspace, cores=4)
+            assert "continues from held results: t.py" in done["notes"][0]
+        waiting = await run(workspace="new", cores=4, wait_seconds=1)
+        assert (waiting["running"], waiting["exit_code"]) == (True, None)
+        assert "before its start" in await call(agent, "cancel_command", job=waiting["job"])
     user.wait_idle()
 
 
