@@ -85,6 +85,7 @@ nav:
           - reference/calls.md
           - reference/model-api.md
           - reference/model-routing.md
+          - reference/model-checks.md
           - reference/sellers.md
           - reference/runs.md
           - reference/packs.md

@@ -135,6 +135,15 @@ class Caller:
                     lost_response = failure
                 await self._wait_before_retry(failure, started_at, lost_response)
 
+    async def post_once(self, path: str, body: Any, answer_s: float) -> Answer:
+        """Send a request that each repeat would pay for anew. Its response may be an error's.
+
+        Raises NotRunning or NoAnswer.
+        """
+        content = json.dumps(body).encode()
+        request = await self._build_request("POST", path, None, {}, content, answer_s)
+        return await self._transport.ask(request)
+
     async def ask_json(
         self,
         method: str,

@@ -9,7 +9,7 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, ModelServer
+from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, ModelServer, Panel
 from node.home.config_calls import Calls as Calls
 from node.home.config_network import ADDRESSES_MAX as ADDRESSES_MAX
 from node.home.config_network import PEERS_MAX as PEERS_MAX
@@ -121,11 +121,12 @@ class ApiSection(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         ),
     ] = 0
     model_aliases: Annotated[
-        dict[AliasName, AliasTarget],
+        dict[AliasName, AliasTarget | Panel],
         Meta(
             max_length=64,
             description='Other names for models, such as "claude-*" = "qwen3:8b". A * stands for'
-            " any text. An exact name wins, and then the longest pattern.",
+            " any text. An exact name wins, and then the longest pattern. A table in place of the"
+            " model is a panel, with `models`, and optionally `way`, `judge` and `known_answers`.",
         ),
     ] = msgspec.field(default_factory=dict)
     requests_per_s: Annotated[

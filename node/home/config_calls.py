@@ -4,7 +4,7 @@ They configure buying calls (runs that go straight to a seller, without a task) 
 models.
 """
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 from node.home.config_section import Credits, Meta, Section
 
@@ -92,6 +92,35 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " asked. Long prompts, and long answers that are not streamed, get more.",
         ),
     ] = 600
+    check_models: Annotated[
+        bool,
+        Meta(
+            description="Check a sample of the answers of models at other copies. That costs"
+            " credits, and shows those prompts to further sellers that could have got them."
+        ),
+    ] = True
+
+
+class Panel(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
+    """An alias for several models, which answer together."""
+
+    models: Annotated[
+        tuple[AliasTarget, ...],
+        Meta(min_length=2, max_length=16, description="Its members. The first wins a tie."),
+    ]
+    way: Annotated[
+        Literal["vote", "judge", "second-round"], Meta(description="How it decides.")
+    ] = "vote"
+    judge: Annotated[
+        AliasTarget | None, Meta(description="The model that judges. Without it, the first.")
+    ] = None
+    known_answers: Annotated[
+        str,
+        Meta(
+            max_length=1_024,
+            description="A file of questions and answers, by which votes are weighed.",
+        ),
+    ] = ""
 
 
 class ModelServer(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):

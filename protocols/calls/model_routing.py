@@ -43,12 +43,15 @@ class Candidate:
 
 @dataclass(frozen=True, slots=True)
 class Demand:
-    """A request's likely input and longest output, its wait, and its conversation's server."""
+    """A request's likely input and longest output, its wait, and its conversation's server.
+
+    One that `yields` never joins a server's queue."""
 
     inputs: int
     outputs: int
     waited_ms: int = 0
     previous_server: bytes | None = None
+    yields: bool = False
 
 
 def read_load(record: SellerRecord, inputs: int, now_ms: int) -> ModelLoad:
@@ -81,7 +84,7 @@ def choose_server(
         server.count_ahead() for server in available
     )
     is_unrivalled = all(server is best or _costs_far_more(server, best) for server in available)
-    may_queue = (is_overdue or is_unrivalled) and not best.earlier
+    may_queue = (is_overdue or is_unrivalled) and not (best.earlier or demand.yields)
     return best.record, may_queue or not best.count_ahead()
 
 

@@ -24,6 +24,8 @@ RETRY_PRICE_FLOOR = 100 * MICRO
 UNKNOWN_MARKUP_PPM = 250_000
 """A seller with a score of 0 ranks as if it cost this much more than one with a perfect score. No
 score is lower than a new key's, so dropping a key gains nothing."""
+WRONG_WORK_FACTOR = 6
+"""Each witness of wrong work beyond the first adds so many times the price, as in an auction."""
 
 
 @dataclass(slots=True)
@@ -58,6 +60,10 @@ class SellerRecord:
     """The seller's reputation for direct work."""
     loss_ppm: int = 0
     """The share of its runs that are expected to be lost, late or wrong."""
+    witnesses_ppm: int = 0
+    """The buyers that report wrong work of any kind, in millionths of a witness."""
+    takes_only_plain: bool = False
+    """Whether it has rejected an order's `preferred` input, and then taken the plain one."""
 
     def note_quote(self, quote: Quote, now_ms: int) -> None:
         self.quote = quote
@@ -79,9 +85,10 @@ class SellerRecord:
         return self.weigh(price, now_ms) * self.estimate_finish_ppm(now_ms)
 
     def weigh(self, price: int, now_ms: int) -> int:
-        """Weigh a price by recent failures and reputation."""
+        """Weigh a price by recent failures, reputation and wrong work."""
         failures = self.failures if now_ms < self.paused_until_ms + HISTORY_MS else 0
         markup_ppm = PPM + UNKNOWN_MARKUP_PPM * (PPM - self.score_ppm) // PPM
+        markup_ppm += WRONG_WORK_FACTOR * max(0, self.witnesses_ppm - PPM)
         return (price + 1) * markup_ppm * max(1, failures)
 
     def note_first_byte(self, waited_us: int, now_ms: int) -> None:

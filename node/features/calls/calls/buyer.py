@@ -184,12 +184,14 @@ class Buyer:
                 deal, record, price_max = await self.finder.find_seller(search)
             except Problem as problem:
                 raise problem if search.rejected is None else search.rejected[1] from None
+            has_got_preferred = search.gets_preferred(record)
             exchange = await self._call_seller(search, deal, record, price_max, deliver)
             end = exchange.end
             seller = compute_peer_id(record.seller)
             if isinstance(end, Paid) and exchange.cancelled_at is None:
                 self._note_answer(search, record)
-                self._note_delivery(exchange, end)
+                if order.is_rated:
+                    self._note_delivery(exchange, end)
                 return Receipt(record.seller, end, exchange.pieces)
             if exchange.problem is not None:
                 raise exchange.problem
@@ -201,14 +203,10 @@ class Buyer:
                 detail = "too much output of calls waits for its readers"
                 raise Problem("too-slow", detail, remedy="read responses as they come", status=503)
             if end.rejection is not None:
-                rejection = order.explain(end)
-                search.tries[record.seller] = TRIES_PER_SELLER
-                search.second_price_max = routing.compute_retry_price_max(
-                    compute_max_price(exchange.rates, search.meter)
-                )
-                if has_delivered or search.rejected or not self.finder.has_other_seller(search):
-                    raise rejection
-                search.rejected = (record, rejection)
+                if has_got_preferred and not has_delivered:
+                    search.plain.add(record.seller)
+                else:
+                    self._note_rejection(search, record, exchange, end, is_final=has_delivered)
                 continue
             if has_delivered:
                 detail = f"the seller failed in the middle of its answer: {end.detail}"
@@ -218,6 +216,19 @@ class Buyer:
             may_retry = end.may_repeat and not exchange.paid
             search.tries[record.seller] += 1 if may_retry else TRIES_PER_SELLER
             record.note = end.detail
+
+    def _note_rejection(
+        self, search: Search, record: SellerRecord, exchange: Exchange, end: Unpaid, is_final: bool
+    ) -> None:
+        """Raises the rejection, unless a second seller is to be asked first."""
+        rejection = search.order.explain(end)
+        search.tries[record.seller] = TRIES_PER_SELLER
+        search.second_price_max = routing.compute_retry_price_max(
+            compute_max_price(exchange.rates, search.meter)
+        )
+        if is_final or search.rejected or not self.finder.has_other_seller(search):
+            raise rejection
+        search.rejected = (record, rejection)
 
     def _note_delivery(self, exchange: Exchange, end: Paid) -> None:
         if exchange.capability != WARE:  # only a command's outcome says whether it was lost
@@ -243,6 +254,7 @@ class Buyer:
 
     def _note_answer(self, search: Search, record: SellerRecord) -> None:
         self.finder.note_conversation(search.order.conversation, record.seller)
+        record.takes_only_plain |= record.seller in search.plain
         if search.rejected is not None:
             reason = "it rejected an input that another seller took"
             search.rejected[0].note_failure(reason, read_trio_ms())

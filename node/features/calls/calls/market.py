@@ -161,6 +161,7 @@ class QuoteCollector:
                 verdict = rater.read_verdict(seller)
                 market.records[seller].score_ppm = verdict.masses.score_ppm()
                 market.records[seller].loss_ppm = verdict.loss_ppm
+                market.records[seller].witnesses_ppm = verdict.witnesses_ppm
 
     def allows(self, seller: bytes) -> bool:
         """Whether the seller is another node that may sell, and that the settings allow."""

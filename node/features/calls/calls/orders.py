@@ -50,6 +50,11 @@ class Order:
     """Receives the bill, even for a cancelled call."""
     message: bytes | None = None
     """The input for sellers that take Anthropic's API; `data` is then its translation."""
+    preferred: bytes | None = None
+    """A variant of `data` that sellers get first. One that rejects it gets `data`, and is not at
+    fault."""
+    is_rated: bool = True
+    """Whether a paid answer counts for its seller's reputation. If not, the caller decides."""
     needs_limits: bool = False
     """Whether the input may go only to sellers that accept `Limits`, since others would not
     understand it."""

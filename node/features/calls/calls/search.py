@@ -78,15 +78,25 @@ class Search:
     credits_max`; None if no seller does.
     """
 
-    _message_meter: ByteMeter | None = None
+    plain: set[bytes] = field(default_factory=set)
+    """The sellers that have rejected the order's preferred input."""
+
+    _variant_meter: ByteMeter | None = None
 
     def choose_input(self, record: SellerRecord) -> tuple[bytes, ByteMeter]:
         """The input that a seller gets, and the meter by which to price it."""
-        message = self.order.message
-        if message is None or not (record.quote and record.quote.takes_messages):
+        variant = self.order.preferred if self.gets_preferred(record) else None
+        if record.quote and record.quote.takes_messages:
+            variant = self.order.message or variant
+        if variant is None:
             return self.order.data, self.meter
-        self._message_meter = self._message_meter or self.order.make_meter(message)
-        return message, self._message_meter
+        self._variant_meter = self._variant_meter or self.order.make_meter(variant)
+        return variant, self._variant_meter
+
+    def gets_preferred(self, record: SellerRecord) -> bool:
+        """A seller that takes no limits gets `data`, which may have been shortened for it."""
+        is_plain = record.takes_only_plain or record.seller in self.plain or record.context is None
+        return self.order.preferred is not None and not is_plain
 
     def price(self, record: SellerRecord, rates: Rates, budget: int) -> int:
         """The most that the call may cost at a seller. If the seller accepts token limits, they are

@@ -88,6 +88,8 @@ class Work:
     """The usage that a model's server has reported, as JSON."""
     update_units: Callable[[], None] = lambda: None
     """Updates `units`, `discount` and `report`, for a ware that computes them only on demand."""
+    yields: bool = False
+    """Whether the owner's own call of a model has a low priority."""
 
     @property
     def has_begun(self) -> bool:

@@ -5,4 +5,6 @@ On the buying node, `handlers` translates a request into the chat form, `service
 seller through the feature `calls`, and the answer is converted back into the client's API. On the
 selling node, `shelf` holds the offers, `forwarding` filters the request, `upstream` passes it to
 the model server, and `reading` relays the answer and counts its tokens.
+
+`judging` rates the answers that this node buys, and `panels` has several models answer together.
 """

@@ -4,9 +4,11 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from itertools import takewhile
 
 from node.features.models.models.fit import Source, grade_sources
+from node.features.models.models.judging.steering import Steering
 from node.features.models.models.upstream import SoldModel
 from node.machine.beat import read_trio_ms
 from protocols.calls import routing
@@ -24,7 +26,7 @@ class Choice:
     """Picks the server for one request.
 
     `own` is the owner's model while it may still take the request. `is_asking` says whether new
-    quotes are about to arrive."""
+    quotes are about to arrive. A request that `yields` takes only a slot that no other wants."""
 
     def __init__(
         self,
@@ -33,7 +35,11 @@ class Choice:
         me: bytes,
         own: SoldModel | None,
         is_asking: Callable[[], bool],
+        steering: Steering | None = None,
+        yields: bool = False,
     ) -> None:
+        self.yields = yields
+        self._steering = steering
         self.sellers = sources.keys() - {me}
         self.own = own if me in sources else None
         self._me = me
@@ -95,10 +101,12 @@ class Choice:
             for candidate in candidates
             if self._grades[candidate.record.seller] == best_grade
         ]
+        waited_ms = now_ms - self._began_ms
         demand = Demand(
-            self._input_tokens, self._output_tokens_max, now_ms - self._began_ms, previous_seller
+            self._input_tokens, self._output_tokens_max, waited_ms, previous_seller, self.yields
         )
-        older = takewhile(lambda choice: choice is not self, self._queue)
+        in_turn = sorted(self._queue, key=lambda choice: choice.yields)
+        older = takewhile(lambda choice: choice is not self, in_turn)
         waiting_by_seller = Counter(
             choice._awaited_seller for choice in older if choice._model == self._model
         )
@@ -106,7 +114,8 @@ class Choice:
             replace(candidate, earlier=waiting_by_seller[candidate.record.seller])
             for candidate in suited
         ]
-        record, is_due = choose_server(suited, demand, now_ms)
+        pick = partial(choose_server, demand=demand, now_ms=now_ms)
+        record, is_due = self._steering.choose(suited, pick) if self._steering else pick(suited)
         if not is_due:
             # With one server there is nothing to choose.
             self._awaited_seller = record.seller if len(suited) > 1 else None

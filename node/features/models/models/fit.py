@@ -16,7 +16,7 @@ from protocols.calls.model_list import ModelTraits
 
 _REQUIREMENT = re.compile(
     r"context=(?P<context>[0-9]{1,10})|quanti[sz]ation=(?P<quantization>[\w.-]+)"
-    r"|digest=(sha256:)?(?P<digest>[0-9a-f]{6,64})"
+    r"|digest=(sha256:)?(?P<digest>[0-9a-f]{6,64})|priority=(?P<priority>low)"
 )
 _ABILITY_PATTERNS = {
     "vision": re.compile(rb'"type":\s*"image(_url)?"'),
@@ -36,6 +36,10 @@ class Source:
 
 def strip_requirements(requested: str) -> str:
     return requested.partition("?")[0]
+
+
+def has_low_priority(requested: str) -> bool:
+    return "priority=low" in requested.partition("?")[2].lower().split("&")
 
 
 def list_fitting(meter: TokenMeter, sources: Mapping[bytes, Source]) -> dict[bytes, Source]:
@@ -58,7 +62,8 @@ def filter_by_requirements(requested: str, sources: Mapping[bytes, Source]) -> d
     remaining = dict(sources)
     for text in filter(None, query.split("&")):
         if (requirement := _REQUIREMENT.fullmatch(text.lower())) is None:
-            detail = f"expected quantization=NAME, context=TOKENS or digest=HEX, got {text[:80]!r}"
+            known = "quantization=NAME, context=TOKENS, digest=HEX or priority=low"
+            detail = f"expected {known}, got {text[:80]!r}"
             raise Problem("invalid-request", detail, where="model")
         remaining = {
             key: source for key, source in remaining.items() if _meets(source, requirement)
@@ -94,6 +99,8 @@ def grade_sources(
 
 
 def _meets(source: Source, requirement: re.Match[str]) -> bool:
+    if requirement["priority"]:
+        return True
     if requirement["context"]:
         return source.context >= int(requirement["context"])
     if source.traits is None:

@@ -46,7 +46,7 @@ class MessageEvents:
         if not lines:
             return b""
         if self._is_native is None:
-            self._is_native = _is_anthropic_line(lines[0])
+            self._is_native = is_anthropic_line(lines[0])
         if self._is_native:
             return b"".join(self._forward_native(_decode(line)) for line in lines)
         return self._frame(self._parts.add_lines(lines))
@@ -80,7 +80,7 @@ class MessageEvents:
         return frame_named(wrap_for_anthropic(status, error))
 
     def encode_unstreamed(self, receipt: Receipt) -> bytes:
-        if receipt.pieces and _is_anthropic_line(receipt.pieces[0]):
+        if receipt.pieces and is_anthropic_line(receipt.pieces[0]):
             message = {"stop_sequence": None} | _decode(receipt.pieces[0])
             return msgspec.json.encode(message | {"usage": _make_usage(receipt)})
         self._parts.add_lines(receipt.pieces)
@@ -116,7 +116,7 @@ class MessageEvents:
         return {"stop_reason": "end_turn", "stop_sequence": None}
 
 
-def _is_anthropic_line(line: bytes) -> bool:
+def is_anthropic_line(line: bytes) -> bool:
     try:
         return bool(read_message_line(line).type)
     except InvalidBytes:  # a chat may have any further fields

@@ -68,20 +68,21 @@ class ModelOffer(Answer, frozen=True):
 
 class ModelSource(Answer, frozen=True):
     """One node's copy of a model, as its server describes it; None where that tells nothing.
-    Nobody verifies it."""
+    Nobody verifies that. `record` says in words how its answers to this node have been."""
 
     seller: str
     context_length: int | None
     quantization: str | None
     digest: str | None
     abilities: tuple[str, ...] | None
+    record: str = ""
 
 
 class Model(Answer, frozen=True):
     """A model that this node can call. `sellers` offer it, this node included. The prices are the
     lowest that they post, in credits for a million tokens. `context_length` is the longest that
     their servers name; `max_model_len` is vLLM's name for it. An alias has its target in
-    `alias_of`."""
+    `alias_of`. A panel has its members in `panel`, and the sum of their prices."""
 
     id: str
     object: Literal["model"]
@@ -95,6 +96,7 @@ class Model(Answer, frozen=True):
     max_model_len: int | None = None
     sources: tuple[ModelSource, ...] = ()
     alias_of: str | None = None
+    panel: tuple[str, ...] = ()
 
 
 class Models(Answer, frozen=True):

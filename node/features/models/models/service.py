@@ -7,6 +7,7 @@ one request and counts its tokens; a `Receipt` holds the answer and the bill.
 
 import hashlib
 import math
+from collections.abc import Mapping
 from functools import partial
 from typing import Any
 
@@ -21,18 +22,30 @@ from node.features.calls.calls.market import ABOVE_POSTED
 from node.features.calls.calls.orders import Deliver, Order, Receipt
 from node.features.calls.calls.wares import CallFailed, Work
 from node.features.models.models import schemas
-from node.features.models.models.aliases import add_aliases, find_model, resolve_alias
+from node.features.models.models.aliases import add_aliases, find_model, find_panel, resolve_alias
 from node.features.models.models.answers import decode_fields
 from node.features.models.models.batches import ANSWER_BYTES_MAX, join_vectors, split_texts
 from node.features.models.models.choice import Choice, OwnServerChosen
-from node.features.models.models.fit import Source, list_fitting, strip_requirements
+from node.features.models.models.fit import (
+    Source,
+    has_low_priority,
+    list_fitting,
+    strip_requirements,
+)
+from node.features.models.models.judging.reviewer import Reviewer
+from node.features.models.models.judging.steering import Steering
+from node.features.models.models.judging.watch import Watch
 from node.features.models.models.message_requests import translate_message
+from node.features.models.models.panels.members import Members
+from node.features.models.models.panels.sitting import Sitting, make_receipt, read_request
+from node.features.models.models.panels.weights import Weights
 from node.features.models.models.server_errors import read_rejection
 from node.features.models.models.shelf import Listing, Shelf
 from node.features.models.models.upstream import SoldModel
 from node.features.models.models.usage import read_count
 from node.grants.purse import ASKER
 from node.grants.words import explain_limit
+from node.home.config_calls import Panel
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
@@ -61,6 +74,14 @@ class _ChatMessages(msgspec.Struct, frozen=True):
     messages: list[msgspec.Raw] = []
 
 
+class PanelMeter(TokenMeter):
+    """A request for a panel. Its members' calls have meters of their own."""
+
+    def __init__(self, meter: TokenMeter, panel: Panel) -> None:
+        super().__init__(join_request(meter.path, meter.body))
+        self.panel = panel
+
+
 class ModelService:
     """Lists the available models, and sends requests to a seller or to this node's own server. The
     methods raise Problem."""
@@ -69,6 +90,8 @@ class ModelService:
         self._node = node
         self._buyer = node.services[Buyer]
         self._shelf = node.services[Shelf]
+        self._reviewer = node.services[Reviewer]
+        self._weights = Weights(node)
         self._queue: list[Choice] = []
 
     def list_models(self) -> tuple[schemas.Model, ...]:
@@ -99,7 +122,10 @@ class ModelService:
             )
         context = max((source.context for source in sources.values()), default=0) or None
         sellers = len(listings) + bool(own)
-        described = tuple(_describe_source(key, source) for key, source in sources.items())
+        described = tuple(
+            _describe_source(key, source, self._reviewer.describe(name, key))
+            for key, source in sources.items()
+        )
         created = self._node.genesis.created_ms // 1000
         return schemas.Model(
             name, "model", created, "econode", sellers, *prices, context, context, described
@@ -141,7 +167,13 @@ class ModelService:
             meter = TokenMeter(join_request(path, body))
         except InvalidBytes as error:
             raise explain_invalid(error) from None
-        target = resolve_alias(self._node.config.api.model_aliases, meter.request.model)
+        aliases = self._node.config.api.model_aliases
+        if panel := find_panel(aliases, meter.request.model):
+            return PanelMeter(meter, panel)
+        return await self._address(meter, resolve_alias(aliases, meter.request.model))
+
+    async def _address(self, meter: TokenMeter, target: str) -> TokenMeter:
+        """The request, for the model that is offered under the name `target`."""
         name = strip_requirements(target)
         offered = await self._find_offered(name) + target[len(name) :]
         if offered == meter.request.model:
@@ -162,7 +194,8 @@ class ModelService:
 
     async def answer(self, meter: TokenMeter) -> Receipt:
         """Get the answer to a request that is not streamed. Large embedding requests are split."""
-        batches = split_texts(meter.body) if meter.path == "embeddings" else []
+        is_split = meter.path == "embeddings" and not isinstance(meter, PanelMeter)
+        batches = split_texts(meter.body) if is_split else []
         if len(batches) < 2:
             return await self.call(meter, None)
         self._check_budget(meter)
@@ -195,7 +228,8 @@ class ModelService:
         """The number of tokens in a chat's prompt; None if no seller's server can count them."""
         name = strip_requirements(meter.request.model)
         listings = self._shelf.list_others().get(name, ())
-        if name not in self._shelf.own and not any(listing.details for listing in listings):
+        can_count = name in self._shelf.own or any(listing.details for listing in listings)
+        if isinstance(meter, PanelMeter) or not can_count:
             return None
         receipt = await self.call(meter, None)
         try:
@@ -204,15 +238,76 @@ class ModelService:
             return None
 
     async def call(self, meter: TokenMeter, deliver: Deliver | None) -> Receipt:
-        """Have a request answered, by this node's own server or by a seller."""
-        name = strip_requirements(meter.request.model)
+        """Have a request answered, by this node's own server, a seller or a panel."""
+        if isinstance(meter, PanelMeter):
+            return await self._ask_panel(meter, deliver)
+        name, yields = (
+            strip_requirements(meter.request.model),
+            has_low_priority(meter.request.model),
+        )
         sources = list_fitting(meter, self._list_sources(name))
         if name != meter.request.model:
             meter = TokenMeter(_change_request(meter, model=name))
-        own = self._shelf.own.get(name)
-        choice = Choice(
-            meter, sources, self._node.key.public, own, partial(self._is_choosing_seller, name)
-        )
+        if not meter.outputs_max or sources.keys() <= {self._node.key.public}:
+            return await self._route(
+                meter, deliver, self._choose(meter, sources, yields, None), None
+            )
+        watch = self._reviewer.watch(meter, sources)
+
+        async def forward(lines: list[bytes]) -> None:
+            assert deliver is not None
+            await deliver(watch.take(lines))
+
+        choice = self._choose(meter, sources, yields, watch.steering)
+        receipt = await self._route(meter, forward if deliver else None, choice, watch)
+        receipt = watch.take_whole(receipt)
+        self._reviewer.submit(watch, receipt, partial(self._ask_copy, sources))
+        return receipt
+
+    async def _ask_copy(
+        self, sources: Mapping[bytes, Source], seller: bytes, meter: TokenMeter
+    ) -> Receipt:
+        """Have one server answer a part of a check, which earns it no reputation."""
+        choice = self._choose(meter, {seller: sources[seller]}, True, None)
+        if choice.own is not None:
+            return await self._call_own(choice.own, meter, None, math.inf, yields=True)
+        order = self._make_order(meter, choice, None)
+        order.seller, order.conversation, order.is_rated = seller, None, False
+        with choice.join_queue(self._queue):
+            return await self._buyer.call(order)
+
+    async def _ask_panel(self, meter: PanelMeter, deliver: Deliver | None) -> Receipt:
+        async def ask(body: bytes) -> Receipt:
+            try:
+                member = TokenMeter(join_request("chat/completions", body))
+            except InvalidBytes as error:
+                raise explain_invalid(error) from None
+            return await self.call(await self._address(member, member.request.model), None)
+
+        name, _, requirements = meter.request.model.partition("?")
+        request = read_request(name, _translate_to_chat(meter))
+        members = Members(ask, requirements)
+        weights = await self._weights.find(meter.panel, members)
+        chosen = await Sitting(meter.panel, request, members, weights).decide()
+        receipt = make_receipt(meter, chosen, members.replies)
+        if deliver is not None:
+            await deliver(receipt.pieces)
+        return receipt
+
+    def _choose(
+        self,
+        meter: TokenMeter,
+        sources: Mapping[bytes, Source],
+        yields: bool,
+        steering: Steering | None,
+    ) -> Choice:
+        name, me = meter.request.model, self._node.key.public
+        is_asking = partial(self._is_choosing_seller, name)
+        return Choice(meter, sources, me, self._shelf.own.get(name), is_asking, steering, yields)
+
+    async def _route(
+        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
+    ) -> Receipt:
         has_delivered = False
 
         async def forward(lines: list[bytes]) -> None:
@@ -223,30 +318,30 @@ class ModelService:
 
         if not choice.is_own_best():
             try:
-                return await self._buy(name, meter, forward if deliver else None, choice)
+                return await self._buy(meter, forward if deliver else None, choice, watch)
             except OwnServerChosen:
                 pass
             except Problem as problem:
                 if choice.own is None or has_delivered or problem.status == 401:
                     raise
                 choice.sellers.clear()
-        return await self._call_own_first(name, meter, deliver, choice)
+        return await self._call_own_first(meter, deliver, choice, watch)
 
     async def _call_own_first(
-        self, name: str, meter: TokenMeter, deliver: Deliver | None, choice: Choice
+        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
     ) -> Receipt:
         """Ask the own server, and the sellers if it fails before its first output."""
         assert choice.own is not None
         silence_s = self._compute_silence_timeout(meter) if choice.sellers else math.inf
         try:
-            receipt = await self._call_own(choice.own, meter, deliver, silence_s)
+            receipt = await self._call_own(choice.own, meter, deliver, silence_s, choice.yields)
         except Problem as problem:
             if not choice.sellers or (deliver and meter.size) or problem.status == 401:
                 raise
             choice.own = None
             fresh_meter = TokenMeter(join_request(meter.path, meter.body))
             try:
-                return await self._buy(name, fresh_meter, deliver, choice)
+                return await self._buy(fresh_meter, deliver, choice, watch)
             except Problem as seller_problem:
                 raise (
                     seller_problem if seller_problem.type == "seller-failed" else problem
@@ -269,13 +364,12 @@ class ModelService:
         market = self._buyer.markets.get(compute_model_id(name))
         return market is not None and market.is_deciding
 
-    async def _buy(
-        self, name: str, meter: TokenMeter, deliver: Deliver | None, choice: Choice
-    ) -> Receipt:
+    def _make_order(self, meter: TokenMeter, choice: Choice, watch: Watch | None) -> Order:
+        name = meter.request.model
         message = join_request(meter.path, meter.body) if meter.path == "messages" else None
         meter = _translate_to_chat(meter)
         is_unlimited = meter.outputs_max > 0 and meter.request.get_limit() is None
-        order = Order(
+        return Order(
             compute_model_id(name),
             name,
             partial(self._list_sellers, name),
@@ -289,7 +383,14 @@ class ModelService:
             needs_limits=meter.path in PATHS_NEEDING_LIMITS,
             silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
+            preferred=watch.with_logprobs if watch else None,
+            is_rated=watch is None,
         )
+
+    async def _buy(
+        self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
+    ) -> Receipt:
+        order = self._make_order(meter, choice, watch)
         try:
             with choice.join_queue(self._queue):
                 return await self._buyer.call(order, deliver)
@@ -331,7 +432,12 @@ class ModelService:
         return ABOVE_POSTED
 
     async def _call_own(
-        self, own: SoldModel, meter: TokenMeter, deliver: Deliver | None, silence_s: float
+        self,
+        own: SoldModel,
+        meter: TokenMeter,
+        deliver: Deliver | None,
+        silence_s: float,
+        yields: bool,
     ) -> Receipt:
         me = self._node.key.public
         collected = list[bytes]()
@@ -363,7 +469,7 @@ class ModelService:
 
         work = Work(me, meter.body, meter, emit)
         detail = "its answer is unreadable or overdue"
-        work.announce = partial(forward, [])
+        work.announce, work.yields = partial(forward, []), yields
         # The call is free, so its output is not capped.
         if meter.outputs_max and meter.request.get_limit() is None:
             meter.outputs_max = BODY_BYTES_MAX
@@ -384,7 +490,7 @@ class ModelService:
         raise Problem("seller-failed", f"this node's own model failed: {detail}", status=502)
 
 
-def _describe_source(seller: bytes, source: Source) -> schemas.ModelSource:
+def _describe_source(seller: bytes, source: Source, record: str) -> schemas.ModelSource:
     traits = source.traits or ModelTraits("", "", "", None)
     return schemas.ModelSource(
         seller=compute_peer_id(seller),
@@ -392,6 +498,7 @@ def _describe_source(seller: bytes, source: Source) -> schemas.ModelSource:
         quantization=traits.quantization or None,
         digest=traits.digest or None,
         abilities=traits.abilities,
+        record=record,
     )
 
 

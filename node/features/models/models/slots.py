@@ -13,6 +13,8 @@ from protocols.runs.queue import Claim
 from protocols.runs.slots import ONE_SLOT, FittingSlotQueue
 
 _NO_FOOTPRINT = Footprint()
+_YIELDING = b"yielding"
+"""Stands for the owner in the queue, for calls of a low priority."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +29,7 @@ class SlotRules:
 
 @dataclass(slots=True, eq=False)
 class _Waiter:
+    buyer: bytes
     decided: trio.Event = field(default_factory=trio.Event)
     refusal: str = ""
 
@@ -83,10 +86,16 @@ class Slots:
         return cache_share <= 1 and self._may_load(new.model_id)
 
     @asynccontextmanager
-    async def hold(self, buyer: bytes, footprint: Footprint = _NO_FOOTPRINT) -> AsyncIterator[None]:
-        """Wait for a slot, and hold it during the block. Raises CallFailed if it is refused."""
-        claim = Claim(buyer, ONE_SLOT, goes_first=self._rules.is_owner(buyer))
-        waiter = self._waiting[claim] = _Waiter()
+    async def hold(
+        self, buyer: bytes, footprint: Footprint = _NO_FOOTPRINT, yields: bool = False
+    ) -> AsyncIterator[None]:
+        """Wait for a slot, and hold it during the block. Raises CallFailed if it is refused.
+
+        An owner's call that `yields` takes turns like a guest's.
+        """
+        party = _YIELDING if yields else buyer
+        claim = Claim(party, ONE_SLOT, goes_first=self._rules.is_owner(party))
+        waiter = self._waiting[claim] = _Waiter(buyer)
         self._footprints[claim] = footprint
         self._queue.enter(claim)
         self._calls[buyer] += 1
@@ -107,7 +116,7 @@ class Slots:
     def assign(self) -> None:
         """Refuse the waiting calls that may not begin, and give the free slots to the others."""
         for claim, waiter in list(self._waiting.items()):
-            waiter.refusal = self._rules.find_refusal(claim.buyer)
+            waiter.refusal = self._rules.find_refusal(waiter.buyer)
             if waiter.refusal:
                 self._queue.leave(claim)
                 self._waiting.pop(claim).decided.set()

@@ -154,7 +154,7 @@ class SoldModel:
         offer = self.server.offer
         footprint = await measure_footprint(offer, self.model, meter, request, self._post)
         if meter.path != "tokenize":
-            async with self.slots.hold(work.buyer, footprint):
+            async with self.slots.hold(work.buyer, footprint, work.yields):
                 with self._speed.measure(work, usage, is_streamed=meter.is_streamed):
                     yield
         elif offer.loaded_max:  # a router loads the model even to count tokens

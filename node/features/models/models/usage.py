@@ -153,7 +153,7 @@ def build_report(receipt: Receipt, answer_usage: Any = None) -> Json:
 
 def pick_econode_fields(usage: Json) -> Json:
     """The fields of a `usage` from `build_report` that Econode adds in every API."""
-    return {key: usage[key] for key in ("cost", "seller", "cut_short") if key in usage}
+    return {key: usage[key] for key in ("cost", "seller", "cut_short", "panel") if key in usage}
 
 
 def read_cached(usage: Json) -> int:

@@ -5,9 +5,11 @@ from collections.abc import Sequence
 
 from crdt.direct_reputation import compute_masses, share_allowances
 from crdt.reputation import FOUNDER_GOOD, Masses, ReputationView
+from econode.exec.path_names import join_few
 from econode.text.quantities import format_count
 from identity.keys import compute_peer_id
 from node.features.joining.names.service import Naming
+from node.features.models.models.judging.reviewer import Reviewer
 from node.features.pooling.partners.gossip import list_logs
 from node.features.pooling.partners.schemas import Opinion, Standing, Standings
 from node.features.pooling.partners.score_history import ScoreHistory
@@ -35,7 +37,9 @@ def list_task_scores(reputation: ReputationView) -> dict[bytes, int]:
     }
 
 
-def describe_record(own: Opinion | None, others: Sequence[Opinion], has_done_tasks: bool) -> str:
+def describe_record(
+    own: Opinion | None, others: Sequence[Opinion], has_done_tasks: bool, models: Sequence[str] = ()
+) -> str:
     """A seller's record in words. What others claim stays apart from what this node has seen."""
     parts = [f"{_describe_counts([own])} for you"] if own else []
     if others:
@@ -43,6 +47,8 @@ def describe_record(own: Opinion | None, others: Sequence[Opinion], has_done_tas
         parts.append(f"{_describe_counts(others)} for {buyers}")
     if has_done_tasks:
         parts.append("has done tasks")
+    if models:
+        parts.append(f"models: {join_few(models)}")
     return "; ".join(parts) or "no work known so far"
 
 
@@ -70,6 +76,7 @@ class StandingView:
         opinions = self._collect_opinions()
         task_scores = {} if node.main.light else list_task_scores(state.reputation)
         names = node.services[Naming].list_shown()
+        models = node.services[Reviewer].describe_sellers()
         me = compute_peer_id(node.key.public)
 
         def rank(key: bytes) -> tuple[bool, int, int, bytes]:
@@ -80,12 +87,13 @@ class StandingView:
             peer = compute_peer_id(key)
             rated = sorted(opinions.get(key, ()), key=lambda x: (x.peer_id != me, -x.good - x.bad))
             own = rated[0] if rated and rated[0].peer_id == me else None
+            others = rated[1:] if own else rated
             return Standing(
                 peer_id=peer,
                 name=names.get(peer),
                 this_node=peer == me,
-                new=not rated and key not in task_scores,
-                record=describe_record(own, rated[1:] if own else rated, key in task_scores),
+                new=not (rated or key in task_scores or key in models),
+                record=describe_record(own, others, key in task_scores, models.get(key, ())),
                 score_ppm=masses.get(key, Masses()).score_ppm() if rated else None,
                 task_score_ppm=task_scores.get(key),
                 bonded=None if node.main.light else state.stake.get(key, "bonded"),

@@ -1,0 +1,236 @@
+"""Judges each answer after its client has it, and has a sample checked at other copies."""
+
+import random
+from collections import defaultdict
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import dataclass
+
+import msgspec
+import trio
+
+from econode.pool.scheduling.check_rate import compute_check_interval
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.orders import Receipt
+from node.features.calls.calls.spending import Spending
+from node.features.calls.ratings.service import Ratings
+from node.features.models.models.fit import Source
+from node.features.models.models.judging.check import SPOTS, AskCopy, Check, Finding, Trials
+from node.features.models.models.judging.checkers import Checkers, have_same_weights
+from node.features.models.models.judging.faults import Said, find_fault, read_answer
+from node.features.models.models.judging.logprobs import (
+    ask_for_logprobs,
+    is_checkable,
+    list_starts,
+    make_spot,
+    read_claims,
+)
+from node.features.models.models.judging.record import ModelRecord
+from node.features.models.models.judging.record_book import ModelRecords
+from node.features.models.models.judging.steering import Steering
+from node.features.models.models.judging.token_odds import Spot
+from node.features.models.models.judging.watch import KEPT_BYTES_MAX, Watch
+from node.features.models.models.message_requests import translate_message
+from node.features.models.models.nesting import Json
+from node.features.tasks.forecasts.seller_records import SellerRecords
+from node.grants.book import GRANTS_MAX
+from node.grants.purse import ASKER
+from node.place import NodeContext
+from node.problem import Problem
+from protocols.bounded import put_newest
+from protocols.calls.metering import BYTES_PER_TOKEN, TokenMeter
+from protocols.calls.rates import MICRO
+
+SPENDING_PARTS = 20
+"""Once a seller is known, checks cost at most one part in so many of what answers cost."""
+_WAITING_ANSWERS_MAX, _WAITING_CHECKS_MAX = 1_024, 8
+_WAITING_BYTES_MAX = 128 << 20
+_SPARED_PARTS = 10
+"""A check leaves a token at least one part in so many of its limit, for its client's requests."""
+_dice = random.SystemRandom()
+
+
+@dataclass(eq=False)
+class _Review:
+    watch: Watch
+    receipt: Receipt
+    ask: AskCopy
+
+    @property
+    def model(self) -> str:
+        return self.watch.meter.request.model
+
+    @property
+    def size(self) -> int:
+        return len(self.watch.meter.body) + min(self.watch.size, KEPT_BYTES_MAX)
+
+    @property
+    def payer(self) -> int | None:
+        return self.watch.asker.grant.id if self.watch.asker else None
+
+
+class Reviewer:
+    def __init__(self, node: NodeContext) -> None:
+        self._node = node
+        self._records = node.services[ModelRecords]
+        self._checkers = Checkers(node)
+        self._to_judge, self._unjudged = trio.open_memory_channel[_Review](_WAITING_ANSWERS_MAX)
+        self._to_check, self._unchecked = trio.open_memory_channel[_Review](_WAITING_CHECKS_MAX)
+        self._waiting_bytes = 0
+        self._trials: Trials = {}
+        self._savings: dict[int | None, int] = {}
+        """By token: the millionths of a credit that checks of known sellers may still cost."""
+
+    def describe(self, model: str, seller: bytes) -> str:
+        """A copy's record in words."""
+        if seller == self._node.key.public:
+            return "this node's own"
+        record = self._records.find(model, seller) or ModelRecord()
+        return record.describe(is_trusted=self._checkers.is_reliable(seller))
+
+    def describe_sellers(self) -> dict[bytes, list[str]]:
+        """Each seller's records in words, the faulty models first."""
+        described = defaultdict[bytes, list[str]](list)
+        for model, seller in self._records.list_keys():
+            described[seller].append(f"{model} ({self.describe(model, seller)})")
+        return dict(described)
+
+    def watch(self, meter: TokenMeter, sources: Mapping[bytes, Source]) -> Watch:
+        """Call this for a request that makes text."""
+        model, is_reliable = meter.request.model, self._checkers.is_reliable
+        may_check = self._node.config.calls.check_models and len(sources) > 1
+        may_check = may_check and not all(map(is_reliable, sources)) and is_checkable(meter)
+        steering = Steering(self._records, model, sources, is_reliable, may_check)
+        with_logprobs = ask_for_logprobs(meter) if may_check else None
+        return Watch(meter, sources, steering, may_check, with_logprobs)
+
+    def submit(self, watch: Watch, receipt: Receipt, ask: AskCopy) -> None:
+        """Have an answer judged. If too many wait, it counts neither for its seller nor against."""
+        review = _Review(watch, receipt, ask)
+        is_own = receipt.seller == self._node.key.public
+        has_room = self._waiting_bytes + review.size <= _WAITING_BYTES_MAX
+        if has_room and (watch.steering.compared or not is_own) and _offer(self._to_judge, review):
+            self._waiting_bytes += review.size
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._check_in_turn)
+            async for review in self._unjudged:
+                self._waiting_bytes -= review.size
+                self._record(review, await trio.to_thread.run_sync(_is_broken, review))
+
+    def _record(self, review: _Review, is_broken: bool) -> None:
+        watch, seller = review.watch, review.receipt.seller
+        is_own = seller == self._node.key.public
+        if not is_own:
+            self._records.open(review.model, seller).note_answer(is_broken)
+        if (compared := watch.steering.compared) is not None:
+            self._records.open(review.model, compared).note_compared(seller == compared, is_broken)
+        if is_own:
+            return
+        price = review.receipt.paid.price
+        self._save_up(review, price // SPENDING_PARTS)
+        if is_broken:
+            return
+        self._node.services[Buyer].scout.note_outcome(seller, True, price)
+        if watch.is_checkable and not self._checkers.is_reliable(seller):
+            passed = self._records.open(review.model, seller).passed
+            interval = compute_check_interval(passed, self._is_suspect(seller))
+            if self._is_watched(review) or not _dice.randrange(interval):
+                _offer(self._to_check, review)
+
+    def _save_up(self, review: _Review, amount: int) -> None:
+        total = self._savings.get(review.payer, 0) + amount
+        put_newest(self._savings, review.payer, total, 2 * GRANTS_MAX)
+
+    def _is_suspect(self, seller: bytes) -> bool:
+        return self._node.services[SellerRecords].read(seller).is_suspect
+
+    def _is_watched(self, review: _Review) -> bool:
+        seller = review.receipt.seller
+        return self._records.open(review.model, seller).is_watched(self._is_suspect(seller))
+
+    # --- checks -----------------------------------------------------------------------------------
+
+    async def _check_in_turn(self) -> None:
+        async for review in self._unchecked:
+            ASKER.set(review.watch.asker)
+            await self._check(review)
+
+    async def _check(self, review: _Review) -> None:
+        watch, seller = review.watch, review.receipt.seller
+        request, spots = await trio.to_thread.run_sync(_choose_spots, watch)
+        longest = max((len(spot.before) for spot in spots), default=0)
+        tokens = review.receipt.paid.inputs + 2 * longest // BYTES_PER_TOKEN
+        checkers = self._checkers.list_for(review.model, seller, watch.sources, tokens)
+        is_watched = self._is_watched(review)
+        cost_max = len(spots) * sum(sorted(checker.price for checker in checkers)[-2:])
+        if checkers and checkers[0].price == 0 and not self._can_pay(review, cost_max, is_watched):
+            checkers, cost_max = [checker for checker in checkers if not checker.price], 0
+        if not (spots and checkers and self._can_pay(review, cost_max, is_watched)):
+            return
+        self._records.open(review.model, seller).note_attempt()
+        check = Check(request, spots, review.ask, self._trials)
+        finding = await check.run(checkers)
+        self._save_up(review, 0 if is_watched else -check.spent)
+        if finding is not None:
+            self._note_finding(review, finding)
+
+    def _can_pay(self, review: _Review, cost: int, is_watched: bool) -> bool:
+        asker = review.watch.asker
+        left = self._node.services[Spending].find_remaining_micro(asker)
+        if cost and asker and left is not None:
+            spared = (asker.grant.limit or 0) * MICRO // _SPARED_PARTS
+            if left - cost < spared:
+                return False
+        return is_watched or cost <= self._savings.get(review.payer, 0)
+
+    def _note_finding(self, review: _Review, finding: Finding) -> None:
+        seller = review.receipt.seller
+        record = self._records.open(review.model, seller)
+        if not finding.is_settled:
+            record.note_dispute(finding.excess)
+            return
+        # A token may be an untrusted program's, which could choose prompts that tell copies apart.
+        are_same = have_same_weights(review.watch.sources, [seller, *finding.checkers])
+        if record.note_check(finding.excess, is_public=are_same and review.watch.asker is None):
+            self._node.services[Ratings].note_wrong(seller)
+
+
+def _offer(channel: trio.MemorySendChannel[_Review], review: _Review) -> bool:
+    try:
+        channel.send_nowait(review)
+    except trio.WouldBlock:
+        return False
+    return True
+
+
+def _read(watch: Watch) -> tuple[Json, Said]:
+    """The request in the form of a chat, and its answer. Blocks."""
+    request: Json = {}
+    with suppress(ValueError, RecursionError, Problem):  # its answer must then only have a text
+        request = msgspec.json.decode(watch.meter.body)
+        if watch.meter.path == "messages":
+            request = msgspec.json.decode(translate_message(request).body)
+    return request, read_answer(watch.lines)
+
+
+def _is_broken(review: _Review) -> bool:
+    if review.watch.size > KEPT_BYTES_MAX:
+        return False
+    request, said = _read(review.watch)
+    # A seller must not excuse a broken answer by calling it cut.
+    limit, paid = review.watch.meter.request.get_limit(), review.receipt.paid
+    said.is_cut &= bool(paid.refusal) or 2 * paid.outputs >= (limit or 0)
+    return bool(find_fault(request, said))
+
+
+def _choose_spots(watch: Watch) -> tuple[Json, list[Spot]]:
+    """Without the seller's probabilities, only a greedy answer tells anything. Blocks."""
+    request, said = _read(watch)
+    if said.reasoning or said.text.lstrip().startswith("<think") or watch.size > KEPT_BYTES_MAX:
+        return request, []
+    claims = read_claims(watch.lines, said.text)
+    places = list(claims) or (list_starts(said.text) if request.get("temperature") == 0 else [])
+    chosen = _dice.sample(places, min(SPOTS, len(places)))
+    return request, [make_spot(said.text, place, claims.get(place)) for place in chosen]

@@ -1,0 +1,76 @@
+"""Measures how far two copies of a model differ at one place in an answer.
+
+A *spread* has the probabilities of the likeliest next tokens. Each measure is scaled to an
+*excess*, which is negative on average between honest copies. docs/adr/0137-judging-answers.md has
+the reasons for the numbers.
+"""
+
+import math
+from collections.abc import Mapping, Sequence
+from statistics import fmean
+from typing import NamedTuple
+
+Spread = Mapping[bytes, float]
+CLAIMED_TOKENS = 5
+"""A seller names so many tokens for each of its own."""
+_HONEST_DISTANCE, _HONEST_GAP = 0.21, 0.12
+_GAP_MAX = 1.0
+_EXCESS_MAX = 0.3
+"""No single answer decides."""
+
+
+class Spot(NamedTuple):
+    """A place in an answer: the text `before` and `after` it, and the seller's `claim` there."""
+
+    before: str
+    after: str
+    claim: Spread | None
+
+
+def measure_distance(claim: Spread, reference: Spread, temperature: float = 1.0) -> float:
+    """The summed difference of the likeliest claimed tokens' probabilities.
+
+    Some servers report probabilities after the request's `temperature`, so the nearer of both
+    readings counts.
+    """
+    tokens = sorted(claim, key=claim.__getitem__, reverse=True)[:CLAIMED_TOKENS]
+    readings = [reference]
+    if temperature != 1 and temperature >= 0.05:
+        powers = {token: odds ** (1 / temperature) for token, odds in reference.items()}
+        total = sum(powers.values()) or 1.0
+        readings.append({token: power / total for token, power in powers.items()})
+    # A claim of nothing but unlikely tokens must not look near.
+    missed = max((odds for x, odds in reference.items() if x not in claim), default=0.0)
+    distances = (sum(abs(claim[x] - reading.get(x, 0.0)) for x in tokens) for reading in readings)
+    return max(min(distances), missed)
+
+
+def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
+    """How much less likely a greedy answer's next token is than the best one, as a logarithm.
+
+    None if the best token has come before, since a server's penalty may then have put it back.
+    """
+    best = max(reference, key=reference.__getitem__)
+    after = spot.after.encode()
+    fitting = [odds for token, odds in reference.items() if token and after.startswith(token)]
+    if fitting and max(fitting) == reference[best]:
+        return 0.0
+    if best.decode(errors="replace") in prompt + spot.before:
+        return None
+    return min(_GAP_MAX, math.log(reference[best] / max(fitting))) if fitting else _GAP_MAX
+
+
+def compute_excess(
+    spots: Sequence[Spot], references: Sequence[Spread], temperature: float, prompt: str
+) -> float | None:
+    """The excess of an answer against another copy's spreads; None if they tell nothing."""
+    pairs = list(zip(spots, references, strict=True))
+    if distances := [measure_distance(x.claim, y, temperature) for x, y in pairs if x.claim]:
+        return min(_EXCESS_MAX, fmean(distances) - _HONEST_DISTANCE)
+    gaps = [gap for pair in pairs if (gap := measure_gap(*pair, prompt)) is not None]
+    return min(_EXCESS_MAX, fmean(gaps) - _HONEST_GAP) if gaps else None
+
+
+def do_agree(one: Sequence[Spread], other: Sequence[Spread]) -> bool:
+    """Whether two copies' spreads for the same spots are as near as honest ones."""
+    return fmean(map(measure_distance, one, other)) <= _HONEST_DISTANCE

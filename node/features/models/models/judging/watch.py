@@ -1,0 +1,41 @@
+"""Follows one request for a model, and keeps its answer for the reviewer."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field, replace
+
+from node.features.calls.calls.orders import Receipt
+from node.features.models.models.fit import Source
+from node.features.models.models.judging.logprobs import hide_logprobs
+from node.features.models.models.judging.steering import Steering
+from node.grants.purse import ASKER, Asker
+from protocols.calls.metering import TokenMeter
+
+KEPT_BYTES_MAX = 16 << 20
+"""A longer answer is not judged."""
+
+
+@dataclass(eq=False)
+class Watch:
+    """`sources` are the copies to which the request may go.
+
+    Whenever an answer could be checked, sellers get `with_logprobs` in place of the request. The
+    decision to check it comes only after its end, so no seller can tell.
+    """
+
+    meter: TokenMeter
+    sources: Mapping[bytes, Source]
+    steering: Steering
+    is_checkable: bool
+    with_logprobs: bytes | None
+    asker: Asker | None = field(default_factory=ASKER.get)
+    lines: list[bytes] = field(default_factory=list)
+    size: int = 0
+
+    def take(self, lines: list[bytes]) -> list[bytes]:
+        """Keep a seller's lines, and return them as the client would have got them unwatched."""
+        self.size += sum(map(len, lines))
+        self.lines += lines if self.size <= KEPT_BYTES_MAX else ()
+        return list(map(hide_logprobs, lines)) if self.with_logprobs else lines
+
+    def take_whole(self, receipt: Receipt) -> Receipt:
+        return replace(receipt, pieces=self.take(receipt.pieces))
