@@ -1,7 +1,7 @@
 # Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
-.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native setup-meaning example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
+.PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native setup-meaning setup-examples example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check
 
 BIN = .venv/bin
 ARGS =
@@ -57,6 +57,9 @@ setup-native: setup ## The same as setup, which includes what runs functions and
 	@:
 
 setup-meaning: .venv/project.stamp .venv/meaning.stamp ## The same as setup, with what searches notes by meaning
+	@:
+
+setup-examples: .venv/examples.stamp ## The same as setup, with what the programs in docs/examples need
 	@:
 
 # Each stamp is written last: an interrupted step leaves none and is done anew.

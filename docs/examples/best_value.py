@@ -7,6 +7,7 @@ there: the worth of its right answers, less its prices. The trial counts against
 from itertools import combinations
 from statistics import mode
 
+import needs  # noqa: F401
 import numpy as np
 from digits import AGENTS, look
 from owners import owners
@@ -23,7 +24,8 @@ def offer(owner):
         """The digit on each image: one a line, of 64 numbers from 0 to 16."""
         return "\n".join(map(str, look(owner, text.splitlines())))
 
-    return [econode.capability(read, name=f"digit-{owner}", price=PRICES[owner], sample=b"0 " * 64)]
+    blank = b"0 " * 64
+    return [econode.capability(read, name=f"reader-{owner}", price=PRICES[owner], sample=blank)]
 
 
 def count_gain(team, results, truth):
@@ -36,10 +38,10 @@ def main():
     images, digits = load_digits(return_X_y=True)
     unseen = np.random.default_rng(0).permutation(range(1, len(images), 2))
     everybody, bought = range(AGENTS), []
-    with owners(AGENTS, offer), econode.connect() as node:
+    with owners(AGENTS, offer, "reader") as node:
         for batch in np.array_split(unseen, BATCHES):  # from all owners, to compare the teams
             text = "\n".join(" ".join(map(str, image)) for image in images[batch].astype(int))
-            tasks = [node.submit(f"digit-{owner}", text) for owner in everybody]
+            tasks = [node.submit(f"reader-{owner}", text) for owner in everybody]
             bought.append(([node.wait(task) for task in tasks], digits[batch]))
 
     trial, *job = bought

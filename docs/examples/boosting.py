@@ -6,6 +6,7 @@ owner after the other, who fits a small tree to that. Owners can infer the buyer
 
 import json
 
+import needs  # noqa: F401
 import numpy as np
 from owners import owners
 from sklearn.datasets import load_digits
@@ -38,7 +39,7 @@ def count_right(scores):
 
 
 def main():
-    with owners(OWNERS, offer), econode.connect() as node:
+    with owners(OWNERS, offer, "fit") as node:
 
         def buy(owner, errors):
             return np.array(json.loads(node.run(f"fit-{owner}", encode(errors))))

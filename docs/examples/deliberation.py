@@ -8,6 +8,7 @@ second round would reward copying.
 import json
 from statistics import mode
 
+import needs  # noqa: F401
 import numpy as np
 from owners import owners
 from sklearn.datasets import load_digits
@@ -49,7 +50,7 @@ def ask(node, before):
 
 
 def main():
-    with owners(AGENTS, offer), econode.connect() as node:
+    with owners(AGENTS, offer, "agent") as node:
         said = []
         for name in ("first answers", "after reading the reasons"):
             said = ask(node, said)

@@ -2,17 +2,23 @@
 
 Nobody can check training on data that stays with its owner. The averaging is checked: a script in
 integers that several agents run. Leaving out the highest and lowest values defeats the poisoners.
+With fewer than three sellers of `python`, the buyer runs that script itself.
 """
 
 import json
+import subprocess
+import sys
+from functools import partial
 
+import needs  # noqa: F401
 import numpy as np
-from owners import owners
+from owners import count_sellers, owners
 from sklearn.datasets import load_digits
 
 import econode
 
 OWNERS, POISONERS, ROUNDS = 7, 2, 3
+SCRIPT_SELLERS = 3  # one runs a script, and two check it
 ONE = 10_000  # a weight of 1.0
 EMPTY = json.dumps([0] * 640).encode()
 AVERAGE = """
@@ -48,22 +54,34 @@ def is_model(result):
         return False
 
 
-def learn(node, trim):
+def average_on_network(node, models, trim):
+    done = node.run_script(AVERAGE, models, arguments=[str(trim)], budget=500)
+    if done.exit_code:
+        raise SystemExit(done.errors)
+    return done.output
+
+
+def average_here(models, trim):
+    return subprocess.check_output([sys.executable, "-c", AVERAGE, str(trim)], input=models)
+
+
+def learn(node, average, trim):
     model = EMPTY
     for _ in range(ROUNDS):
         tasks = [node.submit(f"train-{owner}", model) for owner in range(OWNERS)]
         models = [json.loads(node.wait(task, accept=is_model)) for task in tasks]
-        done = node.run_script(AVERAGE, json.dumps(models), arguments=[str(trim)], budget=500)
-        if done.exit_code:
-            raise SystemExit(done.errors)
-        model = done.output
+        model = average(json.dumps(models).encode(), trim)
     return np.reshape(json.loads(model), (64, 10))
 
 
 def main():
-    with owners(OWNERS, offer), econode.connect() as node:
+    with owners(OWNERS, offer, "train") as node:
+        average = partial(average_on_network, node)
+        if count_sellers(node, "python") < SCRIPT_SELLERS:
+            print(f"The buyer averages: a checked task needs {SCRIPT_SELLERS} sellers of `python`.")
+            average = average_here
         for name, trim in (("plain mean", 0), ("trimmed mean", POISONERS)):
-            read = (IMAGES[1::2] @ learn(node, trim)).argmax(axis=1)  # no owner has these
+            read = (IMAGES[1::2] @ learn(node, average, trim)).argmax(axis=1)  # no owner has these
             print(f"{name}: {(read == DIGITS[1::2]).mean():.1%} right")
 
 

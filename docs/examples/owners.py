@@ -1,53 +1,137 @@
-"""Plays the other owners for the examples: a process beside each agent of `econode devnet --run`.
+"""The sellers' side of the examples in which a buyer hires several owners.
 
-On a real network each owner calls `.serve()` on its own machine, and this file is not needed.
+    python boosting.py --sell        beside a partner's node: plays all owners, until Ctrl-C
+    python boosting.py --sell=0,2    the same for some owners; other nodes play the rest
+    python boosting.py               beside your node: buys from them
+
+Under `econode devnet --run`, the buyer starts a process beside each other node instead. Real owners
+would each call `.serve()` on their own machine, without this file.
 """
 
+import argparse
 import multiprocessing
 import os
+import shlex
+import signal
+import sys
+import threading
 import time
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, contextmanager, suppress
 
 import econode
 
+SEEN_S, ORDERED_S = 3, 60
+"""How long to wait for offers that a partner has made, and for those that this program makes."""
+
+_parser = argparse.ArgumentParser(allow_abbrev=False)
+_parser.add_argument(
+    "--sell", nargs="?", const="", metavar="0,1", help="play these owners, or all; do not buy"
+)
+OPTIONS, ARGUMENTS = _parser.parse_known_args()
+
 
 @contextmanager
-def owners(count, offer):
-    """For the time of the block, owner n offers the capabilities that `offer(n)` lists."""
-    homes = list(filter(None, os.environ.get("DEVNET_HOMES", "").split(os.pathsep)))
-    if len(homes) < count:
-        raise SystemExit(f'this needs {count} owners: econode devnet --nodes {count + 1} --run "…"')
-    context, pipes = multiprocessing.get_context("spawn"), []
+def owners(count, offer, name):
+    """Yield the buyer's node once other nodes sell `name-0` to `name-(count - 1)`.
+
+    `offer(n)` lists the capabilities of owner n: first `name-n`, then any for votes. With `--sell`,
+    offer them and exit, without running the block.
+    """
+    try:
+        with econode.connect() as node, ExitStack() as stack:
+            trading = node.ask("GET", "/v1/status")["trading"]
+            if not trading["works"]:
+                raise SystemExit(f"{trading['reason']}; {trading['remedy']}")
+            if OPTIONS.sell is not None:
+                _sell(offer, _choose_owners(count))
+                raise SystemExit(0)
+            homes = list(filter(None, os.environ.get("DEVNET_HOMES", "").split(os.pathsep)))
+            _start_sellers(stack, offer, count, homes[:count])
+            _wait_for(node, [f"{name}-{n}" for n in range(count)], ORDERED_S if homes else SEEN_S)
+            yield node
+    except econode.Error as error:
+        raise SystemExit(str(error)) from None
+
+
+def count_sellers(node, name):
+    """The number of other nodes that are online, and would run a task of this capability."""
+    order = {"capability": name, "count": 1}
+    try:
+        plan = node.ask("POST", "/v1/tasks/plan", params={"presence": True}, body=order)
+    except econode.Refused as error:
+        if error.type == "unknown-capability":
+            return 0
+        raise
+    return len(plan["bidders"]) - len(plan["absent"])
+
+
+def _choose_owners(count):
+    numbers = [str(number) for number in range(count)]
+    chosen = set(OPTIONS.sell.split(",") if OPTIONS.sell else numbers)
+    if not chosen.issubset(numbers):
+        raise SystemExit(f"expected owners among --sell={','.join(numbers)}, got {OPTIONS.sell!r}")
+    return sorted(map(int, chosen))
+
+
+@contextmanager
+def _offer_all(offer, numbers, home=None):
+    """Offer these owners' capabilities through one node.
+
+    A node has one vote. If it plays several owners, it leaves out the capabilities for votes.
+    """
     with ExitStack() as stack:
-        for number, home in enumerate(homes[:count]):
-            ours, theirs = context.Pipe()
-            process = context.Process(target=work, args=(offer, number, home, theirs))
-            process.start()
-            theirs.close()
-            stack.callback(process.join)
-            pipes.append(stack.enter_context(ours))
-        try:
-            wait_for([name for pipe in pipes for name in pipe.recv()])
-        except EOFError:
-            raise SystemExit("an owner could not offer its work") from None
+        for number in numbers:
+            own, *for_votes = offer(number)
+            for capability in (*for_votes, own) if len(numbers) == 1 else (own,):
+                stack.enter_context(capability.offered(home))
         yield
 
 
-def work(offer, number, home, pipe):
-    with ExitStack() as stack:
-        try:
-            pipe.send([stack.enter_context(each.offered(home))["name"] for each in offer(number)])
-        except (econode.Error, BrokenPipeError) as error:
-            raise SystemExit(f"owner {number}: {error}") from None
-        pipe.poll(None)  # until the other end closes
+def _sell(offer, numbers):
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    with suppress(KeyboardInterrupt), _offer_all(offer, numbers):
+        print(f"selling as owners {numbers} until Ctrl-C; the buyer can start", flush=True)
+        threading.Event().wait()
 
 
-def wait_for(names):
-    """Until the requester's node knows all offers."""
-    with econode.connect() as node:
-        for _ in range(600):
-            found = node.ask("GET", "/v1/capabilities")["capabilities"]
-            if sum(len(each["agents"]) for each in found if each["name"] in names) >= len(names):
-                return
-            time.sleep(0.1)
-    raise SystemExit("the committee has not ordered the owners' offers within a minute")
+def _start_sellers(stack, offer, count, homes):
+    """Share the owners among a devnet's nodes, with a process for each, until `stack` closes."""
+    context, pipes = multiprocessing.get_context("spawn"), []
+    for first, home in enumerate(homes):
+        ours, theirs = context.Pipe()
+        numbers = range(first, count, len(homes))
+        process = context.Process(target=_work, args=(offer, numbers, home, theirs))
+        process.start()
+        theirs.close()
+        stack.callback(process.join)
+        pipes.append(stack.enter_context(ours))
+    try:
+        for pipe in pipes:
+            pipe.recv()
+    except EOFError:
+        raise SystemExit("an owner could not offer its work") from None
+
+
+def _work(offer, numbers, home, pipe):
+    try:
+        with _offer_all(offer, numbers, home):
+            pipe.send("offered")
+            pipe.poll(None)  # until the other end closes
+    except (econode.Error, BrokenPipeError) as error:
+        raise SystemExit(f"owners {list(numbers)}: {error}") from None
+
+
+def _wait_for(node, names, seconds):
+    deadline = time.monotonic() + seconds
+    while missing := [n for n, name in enumerate(names) if not count_sellers(node, name)]:
+        if time.monotonic() > deadline:
+            option = "--sell" + f"={','.join(map(str, missing))}" * (len(missing) < len(names))
+            program = f"docs/examples/{os.path.basename(sys.argv[0])}"
+            command = shlex.join([".venv/bin/python", program, *ARGUMENTS, option])
+            raise SystemExit(
+                f"this example needs {len(names)} owners, and no other node that is online sells "
+                f"{', '.join(names[n] for n in missing)}\n"
+                "One partner can play them, by running this in the clone, beside their own node:\n"
+                f"    {command}"
+            )
+        time.sleep(0.1)
