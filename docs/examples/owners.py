@@ -16,10 +16,11 @@ import signal
 import sys
 import threading
 import time
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 
 import econode
 
+POLL_S = 0.1
 SEEN_S, ORDERED_S = 3, 60
 """How long to wait for offers that a partner has made, and for those that this program makes."""
 
@@ -39,18 +40,53 @@ def owners(count, offer, name):
     """
     try:
         with econode.connect() as node, ExitStack() as stack:
-            trading = node.ask("GET", "/v1/status")["trading"]
-            if not trading["works"]:
-                raise SystemExit(f"{trading['reason']}; {trading['remedy']}")
+            _require_trading(node)
             if OPTIONS.sell is not None:
                 _sell(offer, _choose_owners(count))
                 raise SystemExit(0)
             homes = list(filter(None, os.environ.get("DEVNET_HOMES", "").split(os.pathsep)))
             _start_sellers(stack, offer, count, homes[:count])
-            _wait_for(node, [f"{name}-{n}" for n in range(count)], ORDERED_S if homes else SEEN_S)
-            yield node
+            names = [f"{name}-{number}" for number in range(count)]
+            _wait_for(node, names, ORDERED_S if homes else SEEN_S)
+            yield stack.enter_context(closing(_Buyer(node, names)))
     except econode.Error as error:
         raise SystemExit(str(error)) from None
+
+
+class _Buyer:
+    """A node's client that gives up when an owner leaves, and cancels its open tasks at the end.
+
+    A plain client waits for a seller until the task's deadline, which is a week by default.
+    """
+
+    def __init__(self, node, names):
+        self._node, self._names, self._open = node, names, {}
+
+    def __getattr__(self, name):
+        return getattr(self._node, name)
+
+    def submit(self, capability, data, **terms):
+        task = self._node.submit(capability, data, **terms)
+        self._open[task] = capability
+        return task
+
+    def wait(self, task, accept=None):
+        while self._node.task(task)["state"] in ("opened", "bidding", "working"):
+            if not count_sellers(self._node, self._open[task]):
+                _wait_for(self._node, self._names, SEEN_S)
+            time.sleep(POLL_S)
+        result = self._node.wait(task, accept=accept)
+        del self._open[task]
+        return result
+
+    def run(self, capability, data, **terms):
+        return self.wait(self.submit(capability, data, **terms))
+
+    def close(self):
+        if self._open and self._node.ask("GET", "/v1/status")["trading"]["works"]:
+            for task in self._open:
+                with suppress(econode.Refused):  # the task has ended
+                    self._node.cancel(task)
 
 
 def count_sellers(node, name):
@@ -63,6 +99,12 @@ def count_sellers(node, name):
             return 0
         raise
     return len(plan["bidders"]) - len(plan["absent"])
+
+
+def _require_trading(node):
+    trading = node.ask("GET", "/v1/status")["trading"]
+    if not trading["works"]:
+        raise SystemExit(f"{trading['reason']}; {trading['remedy']}")
 
 
 def _choose_owners(count):
@@ -88,10 +130,17 @@ def _offer_all(offer, numbers, home=None):
 
 
 def _sell(offer, numbers):
-    signal.signal(signal.SIGTERM, signal.default_int_handler)
-    with suppress(KeyboardInterrupt), _offer_all(offer, numbers):
-        print(f"selling as owners {numbers} until Ctrl-C; the buyer can start", flush=True)
-        threading.Event().wait()
+    for ending in (signal.SIGTERM, signal.SIGHUP):
+        signal.signal(ending, signal.default_int_handler)
+    with _offer_all(offer, numbers):
+        with suppress(KeyboardInterrupt):
+            print(f"selling as owners {numbers} until Ctrl-C; the buyer can start", flush=True)
+            threading.Event().wait()
+        try:
+            with econode.connect() as node:
+                node.ask("GET", "/v1/status")
+        except econode.NotRunning:
+            os._exit(0)  # each withdrawal would wait a minute for the node to return
 
 
 def _start_sellers(stack, offer, count, homes):
@@ -134,4 +183,4 @@ def _wait_for(node, names, seconds):
                 "One partner can play them, by running this in the clone, beside their own node:\n"
                 f"    {command}"
             )
-        time.sleep(0.1)
+        time.sleep(POLL_S)
