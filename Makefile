@@ -212,7 +212,7 @@ example: .venv/examples.stamp ## Run a program of docs/examples on a network of 
 	@$(BIN)/econode devnet --nodes $(NODES) --run "$$PROGRAM"
 
 examples-test: setup-dev .venv/examples.stamp ## Test the manual's examples, with scikit-learn and Optuna
-	@$(BIN)/python -m pytest tests/system/test_examples.py $(ARGS)
+	@$(BIN)/python -m pytest tests/system/test_examples.py tests/system/test_examples_on_nodes.py $(ARGS)
 
 jobs: setup .venv/functions.stamp .venv/agents.stamp ## Run real jobs on real nodes with defaults alone; ARGS="batch --full"
 	@$(BIN)/econode bench jobs $(ARGS)

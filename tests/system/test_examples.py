@@ -20,6 +20,7 @@ def run(name, *arguments):
     done = make(name, *arguments)
     assert done.returncode == 0, done.stderr
     assert "Traceback" not in done.stderr, done.stderr
+    assert "The buyer " not in done.stdout, "a devnet has enough nodes for each step"
     return done.stdout
 
 
