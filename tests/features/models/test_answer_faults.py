@@ -63,8 +63,10 @@ CHAT = encode({"choices": [{"message": {"content": "é bc d"}, "logprobs": {"con
 
 
 def test_both_apis_answers_are_read():
-    assert read_answer(MESSAGE_STREAM) == Said("Hi", "", [("find", '{"a":1}')], True)
-    whole = read_answer(encode({"type": "message", "content": CONTENT}))
+    assert read_answer(MESSAGE_STREAM, "messages") == Said("Hi", "", [("find", '{"a":1}')], True)
+    message = encode({"type": "message", "content": CONTENT})
+    assert read_answer(message) == Said()  # a chat's client finds nothing in it
+    whole = read_answer(message, "messages")
     assert whole == Said("Hi", "", [("find", '{"choices": 1}')])
     assert (
         read_answer(encode({"choices": [{"text": "a"}]}, {"choices": [{"text": "b"}]})).text == "ab"
@@ -119,7 +121,7 @@ def test_no_line_and_no_request_makes_the_readers_fail():
     for _ in range(3_000):
         lines = dice.choice([CHAT, MESSAGE_STREAM])
         lines = encode(*(mutate(json.loads(line), dice) for line in lines))
-        said = read_answer(lines)
+        said = read_answer(lines, dice.choice(["messages", "completions"]))
         asked = mutate(TOOLS | FORM, dice)
         assert isinstance(find_fault(asked if isinstance(asked, dict) else {}, said), str)
         spreads = [read_first_spread(lines), *read_claims(lines, said.text).values()]

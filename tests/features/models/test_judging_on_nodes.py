@@ -19,7 +19,7 @@ from tests.features.models.servers import Ollama, serving
 from tests.features.models.toy_model import Toy
 from tests.waiting import wait_until
 
-SHARED = "empty", "fake", "honest", "mute", "plain", "same", "stubborn", "pair", "off"
+SHARED = "empty", "fake", "honest", "mute", "plain", "same", "stubborn", "pair", "off", "picky"
 NUMBERS = count()
 """A repeated prompt would go to the seller that has it cached."""
 PANELS = """
@@ -90,6 +90,16 @@ def test_nobody_is_blamed_for_what_all_copies_do(market):
             assert ask(client, "same", text).is_success
         records = market.read_records(client, "same")
         assert ("broken" in records["cheap"], "passed over" in str(records)) == (True, False)
+
+
+def test_rivals_that_refuse_a_prompt_get_nobody_blamed_for_it(market):
+    set_habits(
+        market, "picky", cheap={"answer": lambda _: ""}, one={"fails": 400}, two={"fails": 400}
+    )
+    with market.connect("picky") as client:
+        for _ in range(80):
+            ask(client, "picky", f"Trap {next(NUMBERS)}")
+        assert "passed over" not in market.read_records(client, "picky")["cheap"]
 
 
 def test_another_model_loses_the_traffic_at_any_temperature_but_a_token_tells_nobody(market):

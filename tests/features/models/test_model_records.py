@@ -1,12 +1,14 @@
 """Who is blamed for a model's answers, in simulated months and by recorded scores."""
 
 import json
+import math
 import os
 import random
 
 import pytest
 
 from node.features.models.models.fit import Source
+from node.features.models.models.judging.check import Check, Checker
 from node.features.models.models.judging.checkers import have_same_weights
 from node.features.models.models.judging.record import SELLERS_SHARE, Fault, ModelRecord
 from node.features.models.models.judging.reviewer import SPENDING_PARTS
@@ -136,6 +138,35 @@ def test_a_servers_way_of_reporting_or_penalising_is_no_difference():
     raw = {b" a": 0.5, b" b": 0.3, b" c": 0.2}
     sharpened = {token: odds**2 / 0.38 for token, odds in raw.items()}
     assert measure_distance(sharpened, raw, temperature=0.5) == pytest.approx(0)
-    assert measure_distance({b" x": 1e-9, b" y": 1e-9}, raw) == 0.5
+    assert measure_distance({b" x": 1e-9, b" y": 1e-9}, raw) == pytest.approx(0.5)
     assert compute_excess([Spot("It is a", " b", None)], [raw], 0, "") is None
     assert compute_excess([Spot("It is", " b", None)], [raw], 0, "") > 0
+
+
+def test_a_client_that_asks_for_few_probabilities_makes_no_difference():
+    spread = {b" a": 0.34, b" b": 0.33, b" c": 0.32}
+    assert measure_distance({b" a": 0.34, b" b": 0.33}, spread) == 0
+
+
+def test_a_seller_cannot_plan_its_broken_answers_around_comparisons():
+    dice, record = random.Random(4), ModelRecord()
+    for _ in range(3_000):
+        is_compared = record.log_odds is not None
+        if not is_compared or dice.random() < SELLERS_SHARE:
+            record.note_answer(is_broken=not is_compared)
+        if is_compared:
+            record.note_compared(True, is_broken=False)
+    assert record.broken < record.answers / 6
+
+
+def test_passes_do_not_cover_answers_that_cannot_be_checked():
+    record = ModelRecord(passed=500)
+    for _ in range(7):
+        record.note_uncheckable()
+    assert record.describe().endswith("; unchecked")
+
+
+async def test_a_text_that_no_request_can_carry_only_ends_its_check():
+    request = {"model": "m", "messages": []}
+    check = Check(request, [Spot("[" * 270_000, " a", None)], None, {("m", b""): -math.inf})
+    assert await check.run([Checker(b"", b"", True, 0)]) is None

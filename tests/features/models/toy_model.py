@@ -19,6 +19,9 @@ class Toy(Plain):
         if asked.get("logprobs") and habits.get("rejects_logprobs"):
             self.fail(400, "logprobs are not supported")
             return
+        if "fails" in habits:
+            self.fail(habits["fails"], "this prompt is refused")
+            return
         tokens = list(self.write(habits))
         text = "".join(token["token"] for token in tokens)
         if "answer" in habits:

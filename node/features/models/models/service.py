@@ -259,7 +259,11 @@ class ModelService:
             await deliver(watch.take(lines))
 
         choice = self._choose(meter, sources, yields, watch.steering)
-        receipt = await self._route(meter, forward if deliver else None, choice, watch)
+        try:
+            receipt = await self._route(meter, forward if deliver else None, choice, watch)
+        except BaseException:  # also when the client hangs up
+            self._reviewer.note_unfinished(watch)
+            raise
         receipt = watch.take_whole(receipt)
         self._reviewer.submit(watch, receipt, partial(self._ask_copy, sources))
         return receipt

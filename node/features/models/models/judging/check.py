@@ -8,6 +8,7 @@ from dataclasses import dataclass
 import msgspec
 import trio
 
+from identity.errors import InvalidBytes
 from node.features.calls.calls.orders import Receipt
 from node.features.models.models.judging.faults import read_answer
 from node.features.models.models.judging.logprobs import (
@@ -113,9 +114,12 @@ class Check:
             spot = make_spot(text, place, None)
             spreads = await self._probe(checker.seller, request, [spot])
             is_able = bool(spreads) and do_agree([claims[place]], spreads)
-        until = -math.inf if is_able else trio.current_time() + _RETRY_SECONDS
-        put_newest(self._trials, key, until, _TRIALS_KEPT)
+        self._note_trial(checker.seller, is_able)
         return is_able
+
+    def _note_trial(self, seller: bytes, is_able: bool) -> None:
+        until = -math.inf if is_able else trio.current_time() + _RETRY_SECONDS
+        put_newest(self._trials, (self._request["model"], seller), until, _TRIALS_KEPT)
 
     async def _probe(self, seller: bytes, request: Json, spots: Sequence[Spot]) -> list[Spread]:
         """A copy's spread at each spot; nothing if it fails at one."""
@@ -133,9 +137,11 @@ class Check:
 
     async def _call(self, seller: bytes, request: Json, tokens: int) -> list[bytes]:
         fields = request | {"max_tokens": tokens, "logprobs": True, "top_logprobs": _TOKENS_NAMED}
-        meter = TokenMeter(join_request("chat/completions", msgspec.json.encode(fields)))
-        with trio.move_on_after(_PATIENCE_SECONDS), suppress(Problem):
+        with trio.move_on_after(_PATIENCE_SECONDS) as patience, suppress(Problem, InvalidBytes):
+            meter = TokenMeter(join_request("chat/completions", msgspec.json.encode(fields)))
             receipt = await self._ask(seller, meter)
             self.spent += receipt.paid.price
             return receipt.pieces
+        if patience.cancelled_caught:  # checks take turns, so a slow copy would hold up all
+            self._note_trial(seller, is_able=False)
         return []

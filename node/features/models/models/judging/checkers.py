@@ -14,6 +14,9 @@ from node.features.models.models.shelf import Shelf
 from node.place import NodeContext
 from protocols.calls.routing import SPREAD_FACTOR
 
+_SELLERS_PRICE_FACTOR = 10
+"""Two dear copies make each other's price the usual one, so the checked seller's limits it too."""
+
 
 class Checkers:
     def __init__(self, node: NodeContext) -> None:
@@ -49,7 +52,10 @@ class Checkers:
             record = self._records.find(model, other)
             usual = median_high([prices[x] for x in prices if x != other] or [0])
             is_other = other != seller and (checker.is_reliable or checker.owner != owner)
-            if is_other and price <= SPREAD_FACTOR * usual and not (record and record.fault):
+            price_max = SPREAD_FACTOR * usual
+            if not checker.is_reliable:
+                price_max = min(price_max, _SELLERS_PRICE_FACTOR * prices.get(seller, 0))
+            if is_other and price <= price_max and not (record and record.fault):
                 found.append(checker)
         random.shuffle(found)
         return sorted(found, key=lambda x: (x.seller != me, not x.is_reliable))

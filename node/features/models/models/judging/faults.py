@@ -31,10 +31,11 @@ class Said:
     """Whether a limit on its length has ended it."""
 
 
-def read_answer(lines: Sequence[bytes]) -> Said:
-    """Join a seller's lines, in OpenAI's or Anthropic's form. An unreadable answer is empty."""
+def read_answer(lines: Sequence[bytes], path: str = "chat/completions") -> Said:
+    """Join a seller's lines, as the client of that route reads them. Unreadable ones are empty."""
     with suppress(InvalidBytes, Problem):
-        return _read_message(lines) if lines and is_anthropic_line(lines[0]) else _read_chat(lines)
+        is_message = path == "messages" and lines and is_anthropic_line(lines[0])
+        return _read_message(lines) if is_message else _read_chat(lines)
     return Said()
 
 
@@ -73,11 +74,15 @@ def find_fault(request: Json, said: Said) -> str:
         return "" if request.get("functions") else "it is empty"
     if request.get("n") not in (None, 1) or isinstance(request.get("prompt"), list):
         return ""  # its choices cannot be told apart here
-    if any(map(_repeats, (said.text, said.reasoning, *(text for _, text in said.calls)))):
+    if is_endless(said):
         return "it repeats itself endlessly"
     if said.is_cut:
         return ""
     return _find_bad_call(request, said) or ("" if said.calls else _find_bad_json(request, said))
+
+
+def is_endless(said: Said) -> bool:
+    return any(map(_repeats, (said.text, said.reasoning, *(text for _, text in said.calls))))
 
 
 def _repeats(text: str) -> bool:

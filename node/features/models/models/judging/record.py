@@ -84,7 +84,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         return self.fault is Fault.OTHER_MODEL or (is_doubtful and self.eager > 0)
 
     def describe(self, is_trusted: bool = False) -> str:
-        if self.fault is Fault.OTHER_MODEL:
+        if self.fault is Fault.OTHER_MODEL and not is_trusted:
             check = "passed over, since checks show another model"
         elif self.fault is Fault.BROKEN:
             check = "passed over, since its answers break more often than others'"
@@ -131,12 +131,12 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         if self.quiet >= _SOUND_TO_RECOVER:
             self.fault = None
 
-    def note_compared(self, has_answered: bool, is_broken: bool) -> None:
+    def note_compared(self, has_stayed: bool, is_broken: bool) -> None:
         """Count the answer to a request that chance gave to this seller, or else to a rival."""
         if self.log_odds is None:
             return
         self.quiet = 0 if is_broken else self.quiet + 1
-        if is_broken and has_answered:
+        if is_broken and has_stayed:
             self.log_odds += math.log(_SHARE_IF_FAULTY / SELLERS_SHARE)
         elif is_broken:
             self.log_odds += math.log((1 - _SHARE_IF_FAULTY) / (1 - SELLERS_SHARE))
@@ -145,12 +145,17 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         elif self.log_odds <= math.log(_ODDS_TO_CLEAR) or self.quiet >= _QUIET_ANSWERS:
             self.log_odds = None
             self.cleared += 1
-            self.rest = min(_REST_STEP * self.cleared, _REST_MAX)
+            if is_broken:  # a rest after sound answers would be the seller's to plan
+                self.rest = min(_REST_STEP * self.cleared, _REST_MAX)
 
     # --- checks -----------------------------------------------------------------------------------
 
     def note_attempt(self) -> None:
         self.eager = max(0, self.eager - 1)
+
+    def note_uncheckable(self) -> None:
+        """Count a sampled answer that gave nothing to compare. Old passes must not cover those."""
+        self.passed //= 2
 
     def note_dispute(self, excess: float) -> None:
         self.doubt = min(self.doubt + excess, _EVIDENCE_TO_BLAME)

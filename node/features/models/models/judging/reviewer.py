@@ -17,7 +17,7 @@ from node.features.calls.ratings.service import Ratings
 from node.features.models.models.fit import Source
 from node.features.models.models.judging.check import SPOTS, AskCopy, Check, Finding, Trials
 from node.features.models.models.judging.checkers import Checkers, have_same_weights
-from node.features.models.models.judging.faults import Said, find_fault, read_answer
+from node.features.models.models.judging.faults import Said, find_fault, is_endless, read_answer
 from node.features.models.models.judging.logprobs import (
     ask_for_logprobs,
     is_checkable,
@@ -45,6 +45,10 @@ SPENDING_PARTS = 20
 """Once a seller is known, checks cost at most one part in so many of what answers cost."""
 _WAITING_ANSWERS_MAX, _WAITING_CHECKS_MAX = 1_024, 8
 _WAITING_BYTES_MAX = 128 << 20
+_LAST_LINES, _LAST_BYTES = 400, 2 << 20
+"""An unfinished answer is read in the event loop, so only the end of a short one is."""
+_SHORTEST_CUT_TOKENS = 64
+"""The least that a server's own limit is taken to allow."""
 _SPARED_PARTS = 10
 """A check leaves a token at least one part in so many of its limit, for its client's requests."""
 _dice = random.SystemRandom()
@@ -98,9 +102,9 @@ class Reviewer:
     def watch(self, meter: TokenMeter, sources: Mapping[bytes, Source]) -> Watch:
         """Call this for a request that makes text."""
         model, is_reliable = meter.request.model, self._checkers.is_reliable
-        may_check = self._node.config.calls.check_models and len(sources) > 1
-        may_check = may_check and not all(map(is_reliable, sources)) and is_checkable(meter)
-        steering = Steering(self._records, model, sources, is_reliable, may_check)
+        is_exempt = is_reliable if self._node.config.calls.check_models else lambda _: True
+        may_check = len(sources) > 1 and not all(map(is_exempt, sources)) and is_checkable(meter)
+        steering = Steering(self._records, model, sources, is_exempt, may_check)
         with_logprobs = ask_for_logprobs(meter) if may_check else None
         return Watch(meter, sources, steering, may_check, with_logprobs)
 
@@ -109,8 +113,24 @@ class Reviewer:
         review = _Review(watch, receipt, ask)
         is_own = receipt.seller == self._node.key.public
         has_room = self._waiting_bytes + review.size <= _WAITING_BYTES_MAX
-        if has_room and (watch.steering.compared or not is_own) and _offer(self._to_judge, review):
-            self._waiting_bytes += review.size
+        if watch.size > KEPT_BYTES_MAX:
+            self.note_unfinished(watch)
+        elif has_room and (watch.steering.compared or not is_own):
+            self._waiting_bytes += review.size * _offer(self._to_judge, review)
+
+    def note_unfinished(self, watch: Watch) -> None:
+        """Count a request that has failed, or whose client has hung up.
+
+        On a rival's side it counts as broken, so that hanging up on rivals blames no seller.
+        """
+        model, steering = watch.meter.request.model, watch.steering
+        last_lines = watch.lines[-_LAST_LINES:] if watch.size <= _LAST_BYTES else []
+        repeats = is_endless(read_answer(last_lines, watch.meter.path))
+        if repeats and steering.chosen not in (None, self._node.key.public):
+            self._records.open(model, steering.chosen or b"").note_answer(is_broken=True)
+        if steering.compared and (repeats or not steering.stays):
+            record = self._records.open(model, steering.compared)
+            record.note_compared(steering.stays, is_broken=True)
 
     async def run(self) -> None:
         async with trio.open_nursery() as nursery:
@@ -125,7 +145,9 @@ class Reviewer:
         if not is_own:
             self._records.open(review.model, seller).note_answer(is_broken)
         if (compared := watch.steering.compared) is not None:
-            self._records.open(review.model, compared).note_compared(seller == compared, is_broken)
+            self._records.open(review.model, compared).note_compared(
+                watch.steering.stays, is_broken
+            )
         if is_own:
             return
         price = review.receipt.paid.price
@@ -167,6 +189,8 @@ class Reviewer:
         cost_max = len(spots) * sum(sorted(checker.price for checker in checkers)[-2:])
         if checkers and checkers[0].price == 0 and not self._can_pay(review, cost_max, is_watched):
             checkers, cost_max = [checker for checker in checkers if not checker.price], 0
+        if not spots:
+            self._records.open(review.model, seller).note_uncheckable()
         if not (spots and checkers and self._can_pay(review, cost_max, is_watched)):
             return
         self._records.open(review.model, seller).note_attempt()
@@ -212,23 +236,21 @@ def _read(watch: Watch) -> tuple[Json, Said]:
         request = msgspec.json.decode(watch.meter.body)
         if watch.meter.path == "messages":
             request = msgspec.json.decode(translate_message(request).body)
-    return request, read_answer(watch.lines)
+    return request, read_answer(watch.lines, watch.meter.path)
 
 
 def _is_broken(review: _Review) -> bool:
-    if review.watch.size > KEPT_BYTES_MAX:
-        return False
     request, said = _read(review.watch)
     # A seller must not excuse a broken answer by calling it cut.
     limit, paid = review.watch.meter.request.get_limit(), review.receipt.paid
-    said.is_cut &= bool(paid.refusal) or 2 * paid.outputs >= (limit or 0)
+    said.is_cut &= bool(paid.refusal) or 2 * paid.outputs >= (limit or _SHORTEST_CUT_TOKENS)
     return bool(find_fault(request, said))
 
 
 def _choose_spots(watch: Watch) -> tuple[Json, list[Spot]]:
     """Without the seller's probabilities, only a greedy answer tells anything. Blocks."""
     request, said = _read(watch)
-    if said.reasoning or said.text.lstrip().startswith("<think") or watch.size > KEPT_BYTES_MAX:
+    if said.reasoning or said.text.lstrip().startswith("<think") or not request:
         return request, []
     claims = read_claims(watch.lines, said.text)
     places = list(claims) or (list_starts(said.text) if request.get("temperature") == 0 else [])

@@ -41,6 +41,8 @@ def measure_distance(claim: Spread, reference: Spread, temperature: float = 1.0)
         readings.append({token: power / total for token, power in powers.items()})
     # A claim of nothing but unlikely tokens must not look near.
     missed = max((odds for x, odds in reference.items() if x not in claim), default=0.0)
+    if len(claim) < CLAIMED_TOKENS:  # the client has asked for fewer, so a close one may be missing
+        missed -= min(claim.values(), default=0.0)
     distances = (sum(abs(claim[x] - reading.get(x, 0.0)) for x in tokens) for reading in readings)
     return max(min(distances), missed)
 

@@ -12,6 +12,7 @@ from protocols.calls.metering import TokenMeter
 
 KEPT_BYTES_MAX = 16 << 20
 """A longer answer is not judged."""
+_BYTES_PER_LINE = 64
 
 
 @dataclass(eq=False)
@@ -33,7 +34,7 @@ class Watch:
 
     def take(self, lines: list[bytes]) -> list[bytes]:
         """Keep a seller's lines, and return them as the client would have got them unwatched."""
-        self.size += sum(map(len, lines))
+        self.size += sum(map(len, lines)) + _BYTES_PER_LINE * len(lines)
         self.lines += lines if self.size <= KEPT_BYTES_MAX else ()
         return list(map(hide_logprobs, lines)) if self.with_logprobs else lines
 

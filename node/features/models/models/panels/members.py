@@ -17,7 +17,7 @@ from protocols.calls.rates import MICRO
 T = TypeVar("T")
 AskModel = Callable[[bytes], Awaitable[Receipt]]
 """Has a chat answered whole. Raises Problem."""
-_CALLS_AT_ONCE = 8
+CALLS_AT_ONCE = 8
 
 
 @dataclass(frozen=True)
@@ -54,6 +54,12 @@ class Members:
         self._requirements = requirements
         self.replies: list[Reply] = []
 
+    def without_requirements(self) -> "Members":
+        """The same members, with the same list of replies."""
+        members = Members(self._ask, "")
+        members.replies = self.replies
+        return members
+
     async def ask(self, model: str, role: str, request: Json) -> Reply:
         name = model
         if self._requirements:
@@ -81,6 +87,6 @@ class Members:
                 replies[key] = await self.ask(model, role, request)
 
         async with trio.open_nursery() as nursery:
-            for _ in calls[:_CALLS_AT_ONCE]:
+            for _ in calls[:CALLS_AT_ONCE]:
                 nursery.start_soon(work)
         return {key: replies[key] for key, _, _ in calls}
