@@ -81,9 +81,9 @@ class ModelTools:
             error = answer.get("error") or {}
             raise Error(str(error.get("code") or "refused"), str(error.get("message") or answer))
         choice: dict[str, Any] = next(iter(answer.get("choices") or ()), {})
-        usage = answer["usage"]
+        usage, message = answer["usage"], choice.get("message") or {}
         return ModelAnswer(
-            text=(choice.get("message") or {}).get("content") or "",
+            text=message.get("content") or message.get("refusal") or "",
             is_cut=choice.get("finish_reason") == "length",
             cost=usage["cost"],
             seller=usage["seller"],

@@ -122,6 +122,10 @@ class Panel(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         ),
     ] = ""
 
+    def __post_init__(self) -> None:
+        if self.judge and self.way != "judge":
+            raise ValueError('a panel with a `judge` needs way = "judge"')
+
 
 class ModelServer(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A server whose models this node sells. `econode serve --openai URL --permanent` writes it."""

@@ -23,6 +23,14 @@ class AvoidanceListener(ABC):
         """Called as soon as `NodeContext.avoided` has a new seller, and then every second."""
 
 
+class ForgivenessListener(ABC):
+    """A service that passes over sellers for their faults."""
+
+    @abstractmethod
+    def note_forgiven(self, seller: bytes) -> None:
+        """Called for `econode peers --forgive`."""
+
+
 def suggest_unavoiding(sellers: Iterable[bytes]) -> str:
     """The remedy for work that only these avoided sellers could take."""
     peers = sorted(map(compute_peer_id, sellers))[:_NAMED_MAX]

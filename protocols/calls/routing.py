@@ -62,8 +62,8 @@ class SellerRecord:
     """The share of its runs that are expected to be lost, late or wrong."""
     witnesses_ppm: int = 0
     """The buyers that report wrong work of any kind, in millionths of a witness."""
-    takes_only_plain: bool = False
-    """Whether it has rejected an order's `preferred` input, and then taken the plain one."""
+    plain_until_ms: int = 0
+    """Until then it gets no order's `preferred` input, since it has failed at one."""
 
     def note_quote(self, quote: Quote, now_ms: int) -> None:
         self.quote = quote

@@ -430,7 +430,8 @@ def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:
         )
         for seller in listing.sellers
     ]
-    show(listing, json, lambda: render_table(head, rows) if rows else ["no seller has a record"])
+    empty = "no seller has a record of checked work; `econode peers` shows those of models"
+    show(listing, json, lambda: render_table(head, rows) if rows else [empty])
 
 
 def dashboard(

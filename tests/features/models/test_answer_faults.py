@@ -2,6 +2,7 @@
 
 import json
 import random
+from types import SimpleNamespace
 
 import pytest
 
@@ -14,6 +15,9 @@ from node.features.models.models.judging.logprobs import (
 )
 from node.features.models.models.judging.schema_validation import fits_schema
 from node.features.models.models.panels.ballot import Ballot, normalize
+from node.features.models.models.panels.members import Members
+from node.features.models.models.panels.sitting import Sitting
+from node.home.config_calls import Panel
 from protocols.calls.metering import TokenMeter, join_request
 
 CITY = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}
@@ -132,7 +136,7 @@ def test_no_line_and_no_request_makes_the_readers_fail():
 def test_answers_that_differ_only_in_form_are_one_vote():
     assert normalize("<think>Hm</think> **Paris.**") == normalize('"paris"') != normalize("Paris?")
     assert normalize('```json\n{"b": 1, "a": 2}\n```') == normalize('{"a":2,"b":1}')
-    assert normalize("-1") != normalize("1")
+    assert len({normalize(x) for x in ("-5", "5", "5!", "5.")}) == 3
 
 
 @pytest.mark.parametrize("seed", range(50))
@@ -147,3 +151,22 @@ def test_a_vote_that_stops_early_has_the_whole_votes_winner(seed):
     for member, answer in enumerate(answers):
         whole.note(member, answer)
     assert early.find_winner() == whole.find_winner()
+
+
+@pytest.mark.parametrize(
+    ("way", "answers", "expected"),
+    [
+        ("vote", ["It is…", "It is…", "42"], "42"),
+        ("vote", ["A…", "B…", "B…"], "B…"),
+        ("judge", ["42", "42", "42", "The best…"], "42"),
+    ],
+)
+async def test_a_cut_answer_counts_only_if_none_is_whole(way, answers, expected):
+    async def ask(body):
+        text = answers[int(json.loads(body)["model"])]
+        choice = {"message": {"content": text}, "finish_reason": "length" * text.endswith("…")}
+        return SimpleNamespace(pieces=encode({"choices": [choice]}))
+
+    panel = Panel(models=("0", "1", "2"), way=way, judge="3" if way == "judge" else None)
+    sitting = Sitting(panel, {"messages": [{"content": "?"}]}, Members(ask, ""), [1, 1, 1])
+    assert (await sitting.decide()).text == expected

@@ -19,7 +19,19 @@ from tests.features.models.servers import Ollama, serving
 from tests.features.models.toy_model import Toy
 from tests.waiting import wait_until
 
-SHARED = "empty", "fake", "honest", "mute", "plain", "same", "stubborn", "pair", "off", "picky"
+SHARED = (
+    "empty",
+    "fake",
+    "honest",
+    "mute",
+    "plain400",
+    "plain500",
+    "same",
+    "stubborn",
+    "pair",
+    "off",
+    "picky",
+)
 NUMBERS = count()
 """A repeated prompt would go to the seller that has it cached."""
 PANELS = """
@@ -113,6 +125,8 @@ def test_another_model_loses_the_traffic_at_any_temperature_but_a_token_tells_no
     market.restart_buyer(PANELS)
     with market.connect("fake") as client:
         assert "passed over" in market.read_records(client, "fake")["cheap"]
+        market.lab.type("buyer", "peers", "--forgive", market.ids["cheap"])
+        assert market.read_records(client, "fake")["cheap"] == "0 answers; unchecked"
 
 
 def test_an_honest_seller_passes_and_its_client_sees_no_check(market):
@@ -139,11 +153,13 @@ def test_a_seller_that_withholds_its_probabilities_is_judged_by_its_greedy_answe
         ask_until(market, client, "mute", "checks show another model", temperature=0)
 
 
-def test_a_server_that_rejects_the_wish_for_probabilities_still_answers(market):
-    set_habits(market, "plain", cheap={"rejects_logprobs": True})
-    with market.connect("plain") as client:
-        assert list_sellers(market, client, "plain", 4) == ["cheap"] * 4
-    assert [bool(x.get("logprobs")) for x in list_seen(market, "cheap", "plain")].count(True) == 1
+@pytest.mark.parametrize("status", [400, 500])
+def test_a_server_that_rejects_the_wish_for_probabilities_still_answers(market, status):
+    set_habits(market, model := f"plain{status}", cheap={"rejects_logprobs": status})
+    with market.connect(model) as client:
+        assert list_sellers(market, client, model, 4) == ["cheap"] * 4
+    assert [bool(x.get("logprobs")) for x in list_seen(market, "cheap", model)].count(True) == 1
+    assert "failed" not in market.read_standing("cheap")["record"]
 
 
 def test_copies_that_cannot_continue_a_text_accuse_nobody(market):

@@ -12,7 +12,12 @@ from node.features.models.models.judging.check import Check, Checker
 from node.features.models.models.judging.checkers import have_same_weights
 from node.features.models.models.judging.record import SELLERS_SHARE, Fault, ModelRecord
 from node.features.models.models.judging.reviewer import SPENDING_PARTS
-from node.features.models.models.judging.token_odds import Spot, compute_excess, measure_distance
+from node.features.models.models.judging.token_odds import (
+    Sampling,
+    Spot,
+    compute_excess,
+    measure_distance,
+)
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.routing import SellerRecord
 from tests.features.models.real_copies import SCORES
@@ -137,10 +142,12 @@ def test_known_wrong_work_outweighs_half_the_price_but_one_report_does_not():
 def test_a_servers_way_of_reporting_or_penalising_is_no_difference():
     raw = {b" a": 0.5, b" b": 0.3, b" c": 0.2}
     sharpened = {token: odds**2 / 0.38 for token, odds in raw.items()}
-    assert measure_distance(sharpened, raw, temperature=0.5) == pytest.approx(0)
+    assert measure_distance(sharpened, raw, Sampling(0.5)) == pytest.approx(0)
+    narrowed = {b" a": 0.625, b" b": 0.375}
+    assert measure_distance(narrowed, raw, Sampling(1, is_narrowed=True)) == pytest.approx(0)
     assert measure_distance({b" x": 1e-9, b" y": 1e-9}, raw) == pytest.approx(0.5)
-    assert compute_excess([Spot("It is a", " b", None)], [raw], 0, "") is None
-    assert compute_excess([Spot("It is", " b", None)], [raw], 0, "") > 0
+    assert compute_excess([Spot("It is a", " b", None)], [raw], Sampling(0), "") is None
+    assert compute_excess([Spot("It is", " b", None)], [raw], Sampling(0), "") > 0
 
 
 def test_a_client_that_asks_for_few_probabilities_makes_no_difference():

@@ -74,13 +74,60 @@ def test_an_honest_copy_is_never_blamed(tmp_path, copy):
         assert records["cheap"].endswith("checks")
 
 
-def list_questions(count, seed):
+CAPITALS = dict(
+    pair.split(":")
+    for pair in [
+        "Australia:Canberra",
+        "Canada:Ottawa",
+        "Turkey:Ankara",
+        "Morocco:Rabat",
+        "Nigeria:Abuja",
+        "Peru:Lima",
+        "Chile:Santiago",
+        "Kenya:Nairobi",
+        "Ghana:Accra",
+        "Senegal:Dakar",
+        "Vietnam:Hanoi",
+        "Nepal:Kathmandu",
+        "Norway:Oslo",
+        "Latvia:Riga",
+        "Estonia:Tallinn",
+        "Lithuania:Vilnius",
+        "Slovenia:Ljubljana",
+        "Slovakia:Bratislava",
+        "Croatia:Zagreb",
+        "Uruguay:Montevideo",
+        "Ecuador:Quito",
+        "Jordan:Amman",
+        "Oman:Muscat",
+        "Qatar:Doha",
+        "Uganda:Kampala",
+        "Zambia:Lusaka",
+        "Mali:Bamako",
+        "Angola:Luanda",
+        "Rwanda:Kigali",
+        "Namibia:Windhoek",
+        "Laos:Vientiane",
+        "Armenia:Yerevan",
+        "Albania:Tirana",
+        "Fiji:Suva",
+        "Eritrea:Asmara",
+        "Gabon:Libreville",
+        "Bhutan:Thimphu",
+        "Togo:Lome",
+        "Niger:Niamey",
+        "Malawi:Lilongwe",
+    ]
+)
+
+
+def list_questions(seed):
+    """Each has four answers to choose from, and the right one."""
     dice = random.Random(seed)
-    for number in range(count):
-        a, b = dice.randint(2, 30), dice.randint(2, 12)
-        sign, result = [("+", a + b), ("-", a + b), ("*", a * b)][number % 3]
-        left, result = (result, a) if sign == "-" else (a, result)
-        yield f"What is {left} {sign} {b}?", result
+    for country, capital in CAPITALS.items():
+        choices = [capital, *dice.sample(sorted({*CAPITALS.values()} - {capital}), 3)]
+        dice.shuffle(choices)
+        yield f"What is the capital of {country}: {', '.join(choices)}?", choices, capital
 
 
 @pytest.fixture
@@ -101,15 +148,15 @@ def members(tmp_path):
 
 def test_panels_answer_and_their_accuracy_and_cost_are_printed(members):
     client, names = members
-    form = {"type": "json_schema", "json_schema": {"schema": {"type": "integer"}}}
     for name in names:
         right = cost = 0
-        for question, result in list_questions(45, seed=3):
-            more = {"temperature": 0, "max_tokens": 6, "response_format": form}
+        for question, choices, capital in list_questions(seed=3):
+            form = {"type": "json_schema", "json_schema": {"schema": {"enum": choices}}}
+            more = {"temperature": 0, "max_tokens": 12, "response_format": form}
             answer = ask(client, name, question, **more).json()
-            right += answer["choices"][0]["message"]["content"].strip() == str(result)
+            right += json.loads(answer["choices"][0]["message"]["content"]) == capital
             cost += answer["usage"]["cost"]
-        print(f"{name}: {right} of 45 right, for {cost:.2f} credits")
+        print(f"{name}: {right} of {len(CAPITALS)} right, for {cost:.2f} credits")
         assert right
 
 

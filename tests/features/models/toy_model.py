@@ -17,7 +17,7 @@ class Toy(Plain):
         asked, habits = self.asked, self.server.habits.get(self.asked["model"], {})
         self.server.seen.append(asked)
         if asked.get("logprobs") and habits.get("rejects_logprobs"):
-            self.fail(400, "logprobs are not supported")
+            self.fail(habits["rejects_logprobs"], "logprobs are not supported")
             return
         if "fails" in habits:
             self.fail(habits["fails"], "this prompt is refused")

@@ -63,6 +63,10 @@ async def _wait_for_bill(exchange: Exchange) -> None:
             await exchange.news.wait()
 
 
+_PLAIN_MS = 600_000
+"""How long a seller gets plain inputs, after it has failed at an order's `preferred` one."""
+
+
 class Buyer:
     """Makes calls for the local API. The methods raise Problem."""
 
@@ -202,11 +206,14 @@ class Buyer:
             if not isinstance(end, Unpaid) or exchange.cancelled_at is not None:
                 detail = "too much output of calls waits for its readers"
                 raise Problem("too-slow", detail, remedy="read responses as they come", status=503)
-            if end.rejection is not None:
-                if has_got_preferred and not has_delivered:
+            if has_got_preferred and end.may_be_inputs_fault:
+                if not (has_delivered or exchange.paid):
                     search.plain.add(record.seller)
-                else:
-                    self._note_rejection(search, record, exchange, end, is_final=has_delivered)
+                    continue
+                record.plain_until_ms = read_trio_ms() + _PLAIN_MS
+                self._note_failure(search, record, end)
+            if end.rejection is not None:
+                self._note_rejection(search, record, exchange, end, is_final=has_delivered)
                 continue
             if has_delivered:
                 detail = f"the seller failed in the middle of its answer: {end.detail}"
@@ -254,7 +261,8 @@ class Buyer:
 
     def _note_answer(self, search: Search, record: SellerRecord) -> None:
         self.finder.note_conversation(search.order.conversation, record.seller)
-        record.takes_only_plain |= record.seller in search.plain
+        if record.seller in search.plain:
+            record.plain_until_ms = read_trio_ms() + _PLAIN_MS
         if search.rejected is not None:
             reason = "it rejected an input that another seller took"
             search.rejected[0].note_failure(reason, read_trio_ms())
@@ -301,6 +309,7 @@ class Buyer:
         assert record.rates is not None
         run = order.run if deal.keeps_runs else None
         data = search.choose_input(record)[0]
+        is_preferred = search.gets_preferred(record)
         ceiling = None
         if (budget := search.budgets.get(record.seller)) is not None:
             ceiling = self.runs.make_ceiling(search.asker, record.seller, price_max, budget)
@@ -310,7 +319,7 @@ class Buyer:
             order.capability,
             order.make_meter(data),
             order.choose_rates(record.rates),
-            on_end=partial(self._note_end, search, record, ceiling or price_max),
+            on_end=partial(self._note_end, search, record, ceiling or price_max, is_preferred),
             data=data,
             limits=search.limits[record.seller],
             run=run,
@@ -393,11 +402,21 @@ class Buyer:
                 is_announced = True
                 await deliver(pieces)
 
+    def _note_failure(self, search: Search, record: SellerRecord, end: Unpaid) -> None:
+        if end.rejection is None and not end.may_repeat:
+            record.note_failure(end.detail, read_trio_ms())
+            self._failed += 1
+            is_refused_command = search.order.capability == WARE and end.is_refusal
+            if not (end.is_outage or is_refused_command):
+                paid = search.order.run.paid if search.order.run else 0
+                self.scout.note_outcome(record.seller, False, paid)
+
     def _note_end(
         self,
         search: Search,
         record: SellerRecord,
         price_max: int | BoughtCeiling,
+        is_preferred: bool,
         end: Paid | Unpaid,
     ) -> None:
         record.under_way -= 1
@@ -414,13 +433,8 @@ class Buyer:
                 record.note = ""
             search.order.on_paid(end)
             self._calls += 1
-        elif end.rejection is None and not end.may_repeat:
-            record.note_failure(end.detail, read_trio_ms())
-            self._failed += 1
-            is_refused_command = search.order.capability == WARE and end.is_refusal
-            if not (end.is_outage or is_refused_command):
-                paid = search.order.run.paid if search.order.run else 0
-                self.scout.note_outcome(record.seller, False, paid)
+        elif not (is_preferred and end.may_be_inputs_fault):  # else `call` tries the plain input
+            self._note_failure(search, record, end)
         if search.order.seller is None:
             search.market.lot.unpark()
         else:  # the longest waiting call may need another seller

@@ -46,6 +46,11 @@ class Unpaid:
     is_refusal: bool = False
     """Whether the seller has declined the call at once."""
 
+    @property
+    def may_be_inputs_fault(self) -> bool:
+        """Many model servers fail, instead of rejecting, at an option that they lack."""
+        return not (self.may_repeat or self.is_outage)
+
 
 class BoughtRun(msgspec.Struct, array_like=True):
     """A call that is paid as it runs, as it is stored to outlive the buyer's node.

@@ -79,8 +79,9 @@ class Search:
     """
 
     plain: set[bytes] = field(default_factory=set)
-    """The sellers that have rejected the order's preferred input."""
+    """The sellers that have failed at the order's preferred input."""
 
+    _began_ms: int = field(default_factory=read_trio_ms)
     _variant_meter: ByteMeter | None = None
 
     def choose_input(self, record: SellerRecord) -> tuple[bytes, ByteMeter]:
@@ -95,7 +96,8 @@ class Search:
 
     def gets_preferred(self, record: SellerRecord) -> bool:
         """A seller that takes no limits gets `data`, which may have been shortened for it."""
-        is_plain = record.takes_only_plain or record.seller in self.plain or record.context is None
+        is_plain = record.seller in self.plain or self._began_ms < record.plain_until_ms
+        is_plain = is_plain or record.context is None
         return self.order.preferred is not None and not is_plain
 
     def price(self, record: SellerRecord, rates: Rates, budget: int) -> int:

@@ -44,7 +44,7 @@ def find_model(aliases: Aliases, offered: Sequence[Model], requested: str) -> Mo
     Returns None if the model is not offered. Raises Problem if no source meets them.
     """
     if panel := find_panel(aliases, requested):
-        return _describe_panel(panel, offered, requested)
+        return _describe_panel(panel, aliases, offered, requested)
     target = resolve_alias(aliases, requested)
     name = strip_requirements(target)
     by_name = {entry.id: entry for entry in offered}
@@ -66,12 +66,14 @@ def add_aliases(aliases: Aliases, offered: Sequence[Model]) -> tuple[Model, ...]
     return tuple(listed)
 
 
-def _describe_panel(panel: Panel, offered: Sequence[Model], name: str) -> Model | None:
+def _describe_panel(
+    panel: Panel, aliases: Aliases, offered: Sequence[Model], name: str
+) -> Model | None:
     """Its prices are those of asking each offered member once."""
     members: list[Model] = []
     for member in panel.models:
         with suppress(Problem):
-            members += filter(None, [find_model({}, offered, member)])
+            members += filter(None, [find_model({}, offered, resolve_alias(aliases, member))])
     if not members:
         return None
     context = min(filter(None, (member.context_length for member in members)), default=None)

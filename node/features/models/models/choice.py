@@ -118,7 +118,7 @@ class Choice:
         record, is_due = self._steering.choose(suited, pick) if self._steering else pick(suited)
         if not is_due:
             # With one server there is nothing to choose.
-            self._awaited_seller = record.seller if len(suited) > 1 else None
+            self._awaited_seller = record.seller if len(suited) > 1 or self.yields else None
             return None
         if record.seller == self._me:
             raise OwnServerChosen

@@ -286,7 +286,8 @@ class ModelService:
                 member = TokenMeter(join_request("chat/completions", body))
             except InvalidBytes as error:
                 raise explain_invalid(error) from None
-            return await self.call(await self._address(member, member.request.model), None)
+            target = resolve_alias(self._node.config.api.model_aliases, member.request.model)
+            return await self.call(await self._address(member, target), None)
 
         name, _, requirements = meter.request.model.partition("?")
         request = read_request(name, _translate_to_chat(meter))

@@ -10,6 +10,7 @@ from node.api.handlers.base import Handlers, handles
 from node.features.tasks.forecasts import routes
 from node.features.tasks.forecasts.schemas import CheckedSeller, CheckedSellers
 from node.features.tasks.forecasts.seller_records import SellerRecords
+from node.services.avoided import ForgivenessListener
 
 
 class SellerRecordHandlers(Handlers):
@@ -24,9 +25,13 @@ class SellerRecordHandlers(Handlers):
     async def _forgive(self, peer: str) -> Response:
         """Stop avoiding and suspecting a seller, and list all sellers' records.
 
-        Its lost vote no longer counts against the accounts that it invited, either.
+        Its lost vote no longer counts against the accounts that it invited, either. Its models'
+        records begin anew.
         """
-        await self._node.services[SellerRecords].forgive(parse_peer_id(check_peer("peer", peer)))
+        seller = parse_peer_id(check_peer("peer", peer))
+        await self._node.services[SellerRecords].forgive(seller)
+        for listener in self._node.services.list_of(ForgivenessListener):
+            listener.note_forgiven(seller)
         return answer(await self._describe())
 
     async def _describe(self) -> CheckedSellers:

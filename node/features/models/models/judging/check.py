@@ -17,7 +17,13 @@ from node.features.models.models.judging.logprobs import (
     read_claims,
     read_first_spread,
 )
-from node.features.models.models.judging.token_odds import Spot, Spread, compute_excess, do_agree
+from node.features.models.models.judging.token_odds import (
+    Sampling,
+    Spot,
+    Spread,
+    compute_excess,
+    do_agree,
+)
 from node.features.models.models.nesting import Json
 from node.problem import Problem
 from protocols.bounded import put_newest
@@ -66,7 +72,14 @@ class Check:
     def __init__(self, request: Json, spots: Sequence[Spot], ask: AskCopy, trials: Trials) -> None:
         self._request = {name: request[name] for name in PROMPT_FIELDS if name in request}
         temperature = request.get("temperature")
-        self._temperature = temperature if isinstance(temperature, int | float) else 1.0
+        self._sampling = Sampling(
+            temperature if isinstance(temperature, int | float) else 1.0,
+            bool(
+                request.get("top_k")
+                or request.get("min_p")
+                or request.get("top_p") not in (None, 1)
+            ),
+        )
         self._prompt = str(request["messages"])
         self._spots = sorted(spots, key=lambda spot: len(spot.before))  # for the servers' caches
         self._ask = ask
@@ -84,7 +97,7 @@ class Check:
                 break
             if not (spreads := await self._probe(checker.seller, self._request, self._spots)):
                 continue
-            excess = compute_excess(self._spots, spreads, self._temperature, self._prompt)
+            excess = compute_excess(self._spots, spreads, self._sampling, self._prompt)
             if excess is None:
                 continue
             if excess <= 0 or checker.is_reliable:

@@ -11,6 +11,7 @@ from node.machine.beat import await_beat
 from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.avoided import ForgivenessListener
 from protocols.bounded import put_newest
 
 FILE = "model-records.json"
@@ -25,7 +26,7 @@ class _File(msgspec.Struct, frozen=True):
     marks: Annotated[dict[str, int], msgspec.Meta(max_length=MARKS_MAX)] = {}
 
 
-class ModelRecords:
+class ModelRecords(ForgivenessListener):
     def __init__(self, node: NodeContext) -> None:
         self._path = node.home.path / FILE
         self._records: dict[tuple[str, bytes], ModelRecord] = {}
@@ -44,6 +45,11 @@ class ModelRecords:
         put_newest(self._records, (model, seller), record, RECORDS_MAX)
         self._is_saved = False
         return record
+
+    def note_forgiven(self, seller: bytes) -> None:
+        """The seller is then judged like a new one."""
+        self._records = {key: x for key, x in self._records.items() if key[1] != seller}
+        self._is_saved = False
 
     def note_mark(self, digest: str, right: int) -> None:
         put_newest(self.marks, digest, right, MARKS_MAX)

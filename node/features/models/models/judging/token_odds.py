@@ -27,24 +27,40 @@ class Spot(NamedTuple):
     claim: Spread | None
 
 
-def measure_distance(claim: Spread, reference: Spread, temperature: float = 1.0) -> float:
+class Sampling(NamedTuple):
+    """How a request has its tokens drawn. One that `is_narrowed` allows only the likeliest."""
+
+    temperature: float = 1.0
+    is_narrowed: bool = False
+
+
+_PLAIN_SAMPLING = Sampling()
+
+
+def measure_distance(claim: Spread, reference: Spread, by: Sampling = _PLAIN_SAMPLING) -> float:
     """The summed difference of the likeliest claimed tokens' probabilities.
 
-    Some servers report probabilities after the request's `temperature`, so the nearer of both
-    readings counts.
+    Some servers report probabilities after the request's sampling, so the nearest reading counts.
     """
     tokens = sorted(claim, key=claim.__getitem__, reverse=True)[:CLAIMED_TOKENS]
     readings = [reference]
-    if temperature != 1 and temperature >= 0.05:
-        powers = {token: odds ** (1 / temperature) for token, odds in reference.items()}
-        total = sum(powers.values()) or 1.0
-        readings.append({token: power / total for token, power in powers.items()})
+    if by.temperature != 1 and by.temperature >= 0.05:
+        powers = {token: odds ** (1 / by.temperature) for token, odds in reference.items()}
+        readings.append(_scale(powers, 1.0))
+    if by.is_narrowed:
+        claimed = sum(claim[token] for token in tokens)
+        readings += [_scale({x: each.get(x, 0.0) for x in tokens}, claimed) for each in readings]
     # A claim of nothing but unlikely tokens must not look near.
     missed = max((odds for x, odds in reference.items() if x not in claim), default=0.0)
     if len(claim) < CLAIMED_TOKENS:  # the client has asked for fewer, so a close one may be missing
-        missed -= min(claim.values(), default=0.0)
+        missed -= min((reference.get(token, 0.0) for token in claim), default=0.0)
     distances = (sum(abs(claim[x] - reading.get(x, 0.0)) for x in tokens) for reading in readings)
     return max(min(distances), missed)
+
+
+def _scale(spread: Spread, total: float) -> Spread:
+    present = sum(spread.values()) or 1.0
+    return {token: odds / present * total for token, odds in spread.items()}
 
 
 def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
@@ -63,11 +79,11 @@ def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
 
 
 def compute_excess(
-    spots: Sequence[Spot], references: Sequence[Spread], temperature: float, prompt: str
+    spots: Sequence[Spot], references: Sequence[Spread], by: Sampling, prompt: str
 ) -> float | None:
     """The excess of an answer against another copy's spreads; None if they tell nothing."""
     pairs = list(zip(spots, references, strict=True))
-    if distances := [measure_distance(x.claim, y, temperature) for x, y in pairs if x.claim]:
+    if distances := [measure_distance(x.claim, y, by) for x, y in pairs if x.claim]:
         return min(_EXCESS_MAX, fmean(distances) - _HONEST_DISTANCE)
     gaps = [gap for pair in pairs if (gap := measure_gap(*pair, prompt)) is not None]
     return min(_EXCESS_MAX, fmean(gaps) - _HONEST_GAP) if gaps else None

@@ -11,6 +11,7 @@ from protocols.votes.fold import OPEN_OPTIONS
 
 _THOUGHTS = re.compile(r"\A\s*<think>.*?</think>", re.DOTALL)
 _FENCE = re.compile(r"\A```\w*\n(.*)\n```\Z", re.DOTALL)
+_FINAL_STOP = re.compile(r"(\.{1,3}|(?<![\d!])!{1,3})\Z")
 _DECORATION = " \t\r\n\"'`*"
 _WEIGHT_MIN = 0.01
 
@@ -21,7 +22,9 @@ def normalize(text: str) -> str:
     if text.startswith(("{", "[")):
         with suppress(ValueError, RecursionError):
             return msgspec.json.encode(msgspec.json.decode(text), order="sorted").decode()
-    return " ".join(text.strip(_DECORATION).rstrip(".!").strip(_DECORATION).casefold().split())
+    return " ".join(
+        _FINAL_STOP.sub("", text.strip(_DECORATION)).strip(_DECORATION).casefold().split()
+    )
 
 
 def compute_weight(right: int, asked: int) -> float:

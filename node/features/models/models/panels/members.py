@@ -34,6 +34,10 @@ class Reply:
     def text(self) -> str | None:
         return None if self.problem else self.said.text
 
+    @property
+    def is_whole(self) -> bool:
+        return not (self.problem or self.said.is_cut)
+
     def describe(self) -> Json:
         receipt = self.receipt
         return {
@@ -41,6 +45,7 @@ class Reply:
             "role": self.role,
             "seller": compute_peer_id(receipt.seller) if receipt else None,
             "answer": self.text,
+            "cut": self.said.is_cut,
             "error": self.problem.detail if self.problem else None,
             "cost": receipt.paid.price / MICRO if receipt else 0.0,
         }
@@ -69,7 +74,7 @@ class Members:
             receipt = await self._ask(msgspec.json.encode(request | {"model": name}))
             said = read_answer(receipt.pieces)
             fault = await trio.to_thread.run_sync(find_fault, request, said)
-            if fault := fault or ("" if said.text.strip() else "it has no text"):
+            if fault := fault or ("" if said.text.strip() or said.is_cut else "it has no text"):
                 raise Problem("seller-failed", f"its answer is broken: {fault}", status=502)
         except Problem as raised:
             problem = raised

@@ -63,14 +63,18 @@ class Sitting:
             calls = ((index, self._panel.models[index], self._request) for index in asked)
             replies |= await self._members.ask_all(calls, "answer")
             for index in asked:
-                ballot.note(index, replies[index].text)
+                ballot.note(index, replies[index].text if replies[index].is_whole else None)
             asked = ballot.list_next()
+        sound = {index: reply for index, reply in replies.items() if reply.is_whole}
+        if not sound:  # as for a label of one token
+            sound = {index: reply for index, reply in replies.items() if not reply.problem}
+            for index, reply in sound.items():
+                ballot.note(index, reply.text)
         if (winner := ballot.find_winner()) is None:
             raise _explain_failure(list(replies.values()))
-        sound = {index: reply for index, reply in replies.items() if not reply.problem}
         if self._panel.way == "judge":
             verdict = await self._ask_judge(sound)
-            return replies[winner] if verdict.problem else verdict
+            return verdict if _may_replace(verdict, replies[winner]) else replies[winner]
         if is_vote or ballot.is_unanimous():
             return replies[winner]
         return await self._vote_again(ballot, sound)
@@ -98,12 +102,17 @@ class Sitting:
 
         calls = [(index, self._panel.models[index], continue_chat(index)) for index in sound]
         for index, reply in (await self._members.ask_all(calls, "second round")).items():
-            if not reply.problem:
+            if _may_replace(reply, sound[index]):
                 sound[index] = reply
                 ballot.note(index, reply.text)
         winner = ballot.find_winner()
         assert winner is not None
         return sound[winner]
+
+
+def _may_replace(later: Reply, earlier: Reply) -> bool:
+    """An answer that a limit has cut replaces no whole one."""
+    return later.is_whole or not (later.problem or earlier.is_whole)
 
 
 def _quote(replies: Sequence[Reply]) -> str:
