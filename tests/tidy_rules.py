@@ -46,7 +46,7 @@ ECONODE_ORDER = (
 ranks apart from the rest of its folder."""
 STAGES = ("describe", "place", "pack", "run", "deliver")
 FLAGS = {name for each in list_offered(Interface.CLI).values() for name in each.name.split("/")}
-ONLY_COMMAND_LINE = ("options.py", "docker_line.py", "system_preview.py")
+ONLY_COMMAND_LINE = ("options.py", "docker_line.py")
 """The files of `econode/exec` that declare flags, or write for the command line alone."""
 NODE_ORDER = (
     "file_stats",

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.exec.deliver.ending import INTERRUPTED_EXIT_CODE, deliver
+from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo
@@ -100,6 +101,8 @@ def _wait_or_withdraw(
     """Wait until the command leaves the queue. Returns the seller for which it was withdrawn."""
     options, cargo, command = job.options, award.cargo, award.purchase.command
     bid = award.purchase.parcel.candidate.bid
+    if options.idle_s and options.interface is Interface.MCP:
+        return None  # an agent needs the id now, and its first step then waits at this seller
     has_choice = options.on is None or "," in options.on
     may_get_rival = has_choice and (len(award.ranking.bids) > 1 or bid.wait_s)
     began_s = time.monotonic()

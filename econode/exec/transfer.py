@@ -48,10 +48,12 @@ def upload(
     open_source: Callable[[Collection[Entry]], ChunkSource],
     display: Display | None,
     history: History | None = None,
+    path: bytes = b"",
 ) -> bytes:
     """Have the seller store these entries, and return their manifest's recipe. Raises Problem.
 
     With a `history`, a small change since the last upload takes one round trip instead of four.
+    With the `path` of the coming order, the seller writes the files while it receives them.
     """
     recipe, manifest_chunks = cut_bytes(manifest.encode_manifest(entries))
     if not recipe:
@@ -63,7 +65,7 @@ def upload(
         enclosed = [manifest_chunks[key] for key in new_keys if key in manifest_chunks]
         if file_keys := [key for key in new_keys if key not in manifest_chunks]:
             enclosed += open_source(entries).read(file_keys)
-    lacking = seller.ask(Offer(recipe, enclosed), Lacking)
+    lacking = seller.ask(Offer(recipe, enclosed, path), Lacking)
     if not lacking.of_files:  # the seller first needs chunks of the manifest itself
         _send(
             seller,
@@ -71,7 +73,7 @@ def upload(
             lambda keys: [manifest_chunks[key] for key in keys],
             None,
         )
-        lacking = seller.ask(Offer(recipe), Lacking)
+        lacking = seller.ask(Offer(recipe, path=path), Lacking)
     if not lacking.of_files:
         raise seller.make_problem(_LIST_LOST)
     if any(lacking.flags):

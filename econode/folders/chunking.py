@@ -46,12 +46,15 @@ def cut_file(descriptor: int, size: int) -> Iterator[bytes]:
     return cut_stream(partial(os.read, descriptor), size)
 
 
-def hash_file(descriptor: int, size: int) -> Iterator[tuple[bytes, bytes]]:
+def hash_file(descriptor: int, size: int) -> Iterable[tuple[bytes, bytes]]:
     """The key and the content of each of `cut_file`'s chunks. Large files use several cores."""
+    if 0 < size <= _CHUNK_BYTES_MIN and len(chunk := os.pread(descriptor, size, 0)) == size:
+        return [(make_key(chunk), chunk)]
     chunks = cut_file(descriptor, size)
-    if size < LARGE_BYTES:
-        yield from _add_keys(chunks)
-        return
+    return _add_keys(chunks) if size < LARGE_BYTES else _hash_in_threads(chunks)
+
+
+def _hash_in_threads(chunks: Iterator[bytes]) -> Iterator[tuple[bytes, bytes]]:
     from concurrent.futures import Future, ThreadPoolExecutor  # slow to import
 
     under_way = deque[Future[list[tuple[bytes, bytes]]]]()
@@ -128,10 +131,15 @@ def write_file(
             if is_synced_later and size - flushed >= LARGE_BYTES:
                 begin_sync(descriptor, flushed)
                 flushed = size
-        if owner is not None:
-            os.fchown(descriptor, *owner)
-        os.fchmod(descriptor, entry.mode)
-        os.utime(descriptor, ns=(entry.modified_ns, entry.modified_ns))
-        return make_stamp(os.fstat(descriptor))
+        return finish_file(descriptor, entry, owner)
     finally:
         os.close(descriptor)
+
+
+def finish_file(descriptor: int, entry: Entry, owner: tuple[int, int] | None) -> Stamp:
+    """Give a written file its owner, and the entry's mode and time."""
+    if owner is not None:
+        os.fchown(descriptor, *owner)
+    os.fchmod(descriptor, entry.mode)
+    os.utime(descriptor, ns=(entry.modified_ns, entry.modified_ns))
+    return make_stamp(os.fstat(descriptor))

@@ -4,9 +4,10 @@ import hashlib
 import os
 import stat
 import time
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cache, cached_property
+from itertools import chain
 from pathlib import Path
 
 import msgspec
@@ -29,6 +30,8 @@ _SETTLED_NS = 50_000_000
 _SECOND_NS = 1_000_000_000
 
 _INDEX_FORMAT = 3
+OnChunk = Callable[[bytes, bytes], None]
+"""Gets a chunk's key and its content."""
 
 
 class _Indexed(msgspec.Struct, array_like=True, gc=False):
@@ -132,30 +135,44 @@ class Project:
         return finding
 
     def read_file(
-        self, path: bytes, location: bytes, status: os.stat_result, on_read: Callable[[int], None]
+        self,
+        path: bytes,
+        location: bytes,
+        status: os.stat_result,
+        on_read: Callable[[int], None],
+        on_chunk: OnChunk | None = None,
     ) -> tuple[Entry, Finding]:
-        """A regular file's entry, and the secrets that it may hold. Raises OSError."""
+        """A regular file's entry, and the secrets that it may hold. Raises OSError.
+
+        If the file has to be read and its search finds nothing, `on_chunk` gets its chunks.
+        """
         indexed = self._find_indexed(path, status)
         if indexed is not None and indexed.recipe is not None:
             entry = _make_entry(path, indexed.recipe, status)
             return entry, self.search_file(path, location, status)
         was_settled = is_settled(path, status, time.time_ns())
         recipe = bytearray()
-        head = b""
         descriptor = os.open(location, READ_FLAGS)
         try:
-            for key, chunk in chunking.hash_file(descriptor, status.st_size):
+            pairs = iter(chunking.hash_file(descriptor, status.st_size))
+            first_pairs = list(_take_head(pairs))
+            if indexed is not None and indexed.stamp == make_stamp(os.fstat(descriptor)):
+                finding = self.search_file(path, location, status)
+            else:
+                finding = self._search(b"".join([x for _, x in first_pairs])[:SECRET_SEARCH_BYTES])
+            if any(finding):
+                on_chunk = None
+            for key, chunk in chain(first_pairs, pairs):
                 recipe += key
                 on_read(len(chunk))
-                if len(head) < SECRET_SEARCH_BYTES:
-                    head += chunk
-            is_searched = indexed is not None and indexed.stamp == make_stamp(os.fstat(descriptor))
+                if on_chunk is not None:
+                    on_chunk(key, chunk)
+            may_be_torn = on_chunk is not None and len(recipe) > manifest.KEY_BYTES
+            is_torn = may_be_torn and make_stamp(os.fstat(descriptor)) != make_stamp(status)
         finally:
             os.close(descriptor)
-        if is_searched:
-            finding = self.search_file(path, location, status)
-        else:
-            finding = self._search(head[:SECRET_SEARCH_BYTES])
+        if is_torn:  # no upload reads those chunks again, so none would notice the change
+            return self.read_file(path, location, os.lstat(location), lambda _: None)
         if was_settled:
             self._put(path, status, bytes(recipe), finding)
         return _make_entry(path, bytes(recipe), status), finding
@@ -175,6 +192,15 @@ class Project:
         stamp = make_stamp(status)
         self._index[path] = _Indexed(stamp, recipe, has_plain_name, finding, self._secrets_digest)
         self._is_index_changed = True
+
+
+def _take_head(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:
+    """The keys and chunks of the part of a file that is searched for secrets."""
+    size = 0
+    for pair in pairs:
+        yield pair
+        if (size := size + len(pair[1])) >= SECRET_SEARCH_BYTES:
+            return
 
 
 @cache

@@ -5,11 +5,11 @@ import os
 import stat
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
-from typing import NamedTuple
+from typing import NamedTuple, Protocol
 
 from msgspec.structs import replace
 
@@ -108,11 +108,27 @@ class ListedFile(NamedTuple):
     status: os.stat_result
     is_forced: bool
     has_doubtful_name: bool
+    may_be_image: bool
+    """Whether it would need a consent if it were a container image."""
 
 
-def scan_project(project: Project, scope: Scope, make_meter: MakeMeter = show_nothing) -> Scan:
+class Recipient(Protocol):
+    """Takes the new files that may go, while the scan reads them."""
+
+    def add_chunk(self, key: bytes, chunk: bytes) -> None: ...
+
+    def end_file(self, entry: Entry | None) -> None:
+        """Follows a file's chunks, or none. A file that is not in the project has no `entry`."""
+
+
+def scan_project(
+    project: Project,
+    scope: Scope,
+    make_meter: MakeMeter = show_nothing,
+    recipient: Recipient | None = None,
+) -> Scan:
     """List and hash the files to send. Raises Problem."""
-    scanner = Scanner(project, scope)
+    scanner = Scanner(project, scope, recipient)
     scanner.list_all()
     scan = scanner.read_all(make_meter)
     project.save_index(scan.entries, scan.included, scan.left)
@@ -133,8 +149,9 @@ def _explain_errors() -> Iterator[None]:
 class Scanner:
     """One pass over a scope. All is listed before any file is read, so that the total is known."""
 
-    def __init__(self, project: Project, scope: Scope) -> None:
+    def __init__(self, project: Project, scope: Scope, recipient: Recipient | None = None) -> None:
         self._project = project
+        self._recipient = recipient
         self._scope = scope
         self._unread: list[ListedFile] = []
         self._scan = Scan()
@@ -167,8 +184,10 @@ class Scanner:
         on_read = make_meter(sum(file.status.st_size for file in new))
         with _explain_errors():
             for file in self._unread:
-                with suppress(FileNotFoundError):  # it was deleted meanwhile
+                try:
                     self._read(file, on_read)
+                except FileNotFoundError:  # it was deleted meanwhile
+                    continue
         for path, omission in self._scan.left.items():
             if omission in _UNASKED and self._is_needed(os.path.join(self._scope.root, path)):
                 self._scan.missed.add(path)
@@ -179,7 +198,14 @@ class Scanner:
         if not stat.S_ISREG(status.st_mode):
             self._scan.left[file.path] = Omission.SPECIAL
             return
-        entry, finding = self._examine(file._replace(status=status), on_read)
+        entry, finding = self._examine(file, status, on_read)
+        if (
+            finding.is_image
+            and file.may_be_image
+            and self._holds_back_image(file.path, file.location)
+        ):
+            self._scan.left[file.path] = Omission.OTHER_IMAGE
+            return
         match = identify_match(file, finding)
         if file.is_forced or not (finding.has_key or match) or match in self._scope.extras:
             file.entries[file.path] = entry
@@ -188,8 +214,16 @@ class Scanner:
         if match and file.location in self._tracked:
             self._scan.wanted[file.path] = match
 
-    def _examine(self, file: ListedFile, on_read: Callable[[int], None]) -> tuple[Entry, Finding]:
-        return self._project.read_file(file.path, file.location, file.status, on_read)
+    def _examine(
+        self, file: ListedFile, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[Entry, Finding]:
+        if (recipient := self._recipient) is None or file.has_doubtful_name:
+            return self._project.read_file(file.path, file.location, status, on_read)
+        read = self._project.read_file(
+            file.path, file.location, status, on_read, recipient.add_chunk
+        )
+        recipient.end_file(read[0] if file.entries is self._scan.entries else None)
+        return read
 
     def _is_needed(self, location: bytes) -> bool:
         below = (name for _, _, names in os.walk(location) for name in names)
@@ -291,21 +325,19 @@ class Scanner:
         """Add a path whose name may go, or return why its kind or its content must stay."""
         if location in self._used_images:
             return Omission.IMAGE
-        if not is_forced and location not in self._includes and _is_image(location, status):
-            extra = Extra(ExtraKind.IMAGE, location + WHOLE_IMAGE)
-            if not self._has_consent(path, extra):
-                self._scan.wanted[path] = extra
+        may_be_image = not is_forced and location not in self._includes
+        if may_be_image and not self._reads_whole(status) and _is_image(location, status):
+            if self._holds_back_image(path, location):
                 return Omission.OTHER_IMAGE
-            folder = folder._replace(extra=extra)
+            folder = folder._replace(extra=Extra(ExtraKind.IMAGE, location + WHOLE_IMAGE))
         if stat.S_ISREG(status.st_mode):
             if (status.st_dev, status.st_ino) in self._own_outputs:
                 return Omission.OWN_OUTPUT
             # Source code is judged by its content alone.
             is_doubtful = folder.restriction is Omission.SECRET
             is_doubtful = is_doubtful and not has_source_suffix(os.fsdecode(path))
-            self._add_file(
-                folder, ListedFile(self._entries, path, location, status, is_forced, is_doubtful)
-            )
+            file = self._entries, path, location, status, is_forced, is_doubtful, may_be_image
+            self._add_file(folder, ListedFile(*file))
             return None
         if stat.S_ISLNK(status.st_mode):
             return self._add_link(folder, path)
@@ -317,6 +349,17 @@ class Scanner:
         ignore_rules = folder.ignore_rules.enter(self._prefix + path)
         self._waiting.append(folder._replace(prefix=path + b"/", ignore_rules=ignore_rules))
         return None
+
+    def _reads_whole(self, status: os.stat_result) -> bool:
+        """Whether the search for secrets will read all of a file, which spares a look now."""
+        return stat.S_ISREG(status.st_mode) and status.st_size <= SECRET_SEARCH_BYTES
+
+    def _holds_back_image(self, path: bytes, location: bytes) -> bool:
+        extra = Extra(ExtraKind.IMAGE, location + WHOLE_IMAGE)
+        if self._has_consent(path, extra):
+            return False
+        self._scan.wanted[path] = extra
+        return True
 
     def _add_file(self, folder: ListedFolder, file: ListedFile) -> None:
         self._unread.append(file)

@@ -10,7 +10,7 @@ from econode.folders.baseline import Baseline, GitView, make_terms
 from econode.folders.continuing import Continuation, find_continuation
 from econode.folders.git_stand_in import StandIns, list_repositories, make_stand_ins
 from econode.folders.project import LocalChunks, Project
-from econode.folders.scanning import MakeMeter, Scan, scan_project, show_nothing
+from econode.folders.scanning import MakeMeter, Recipient, Scan, scan_project, show_nothing
 from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry
 
@@ -60,13 +60,14 @@ def pack(
     may_replace_data: bool = True,
     make_meter: MakeMeter = show_nothing,
     git_view: GitView = GitView.NONE,
+    recipient: Recipient | None = None,
 ) -> Shipment:
     """Scan a project for a job at `seller`; None stands for several machines.
 
     Raises Problem or OSError.
     """
     with project.history.lock_folder():  # else the scan could see half of a delivery
-        scan = scan_project(project, scope, make_meter)
+        scan = scan_project(project, scope, make_meter, recipient)
         continuation = find_continuation(project, scan, seller)
     git = _stand_in_for_git(project, scope, scan, git_view, continuation.overlay)
     scan.included = git.list_outer_entries(scope.root) | scan.included

@@ -57,9 +57,11 @@ class _Previewer(Scanner):
     def _add_plain_files(self, folder: ListedFolder, names: list[bytes]) -> list[bytes]:
         return names
 
-    def _examine(self, file: ListedFile, on_read: Callable[[int], None]) -> tuple[Entry, Finding]:
-        self.sizes[file.path] = file.status.st_size
-        finding = self._project.search_file(file.path, file.location, file.status)
+    def _examine(
+        self, file: ListedFile, status: os.stat_result, on_read: Callable[[int], None]
+    ) -> tuple[Entry, Finding]:
+        self.sizes[file.path] = status.st_size
+        finding = self._project.search_file(file.path, file.location, status)
         return Entry(file.path, Kind.FILE), finding
 
 
@@ -102,6 +104,9 @@ class Surveyor(Scanner):
 
     def _add_plain_files(self, folder: ListedFolder, names: list[bytes]) -> list[bytes]:
         return names
+
+    def _reads_whole(self, status: os.stat_result) -> bool:
+        return False
 
     def _has_consent(self, path: bytes, extra: Extra) -> bool:
         if extra not in self._scope.extras:

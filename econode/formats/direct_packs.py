@@ -13,9 +13,13 @@ direction, the WebSocket's binary messages together form one stream of frames. A
 import enum
 import struct
 from collections.abc import Iterator, Sequence
-from typing import NamedTuple
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
 
 from econode.formats.pack_format import InvalidPack, decode_items, encode_items
+
+if TYPE_CHECKING:
+    import mmap
 
 SUBPROTOCOL = "econode-packs"
 DIRECT_BYTES_MAX = 64 << 20
@@ -48,6 +52,7 @@ error as JSON in `FAILED`."""
 
 _HEAD = struct.Struct(">IIIIQ")
 _BODY_BYTES_MAX = DIRECT_BYTES_MAX + max(TARGET.size + RUN_TERMS.size, BILL.size)
+_LARGE_BODY_BYTES = 4 << 20
 
 
 class Failure(bytes, enum.Enum):
@@ -99,16 +104,25 @@ class FrameParser:
 
     def __init__(self) -> None:
         self._unread = bytearray()
+        self._large: tuple[bytes, int, mmap.mmap] | None = None
+        """The kind, number and body of a large frame that has arrived in part."""
 
     @property
     def is_partial(self) -> bool:
         """Whether a frame has begun and is not complete."""
-        return bool(self._unread)
+        return bool(self._unread or self._large)
 
     def feed(self, data: bytes | bytearray) -> Iterator[tuple[bytes, int, memoryview]]:
         """Add received bytes, and yield the kind, the pack's number and the body of each frame that
         is now complete. Raises InvalidPack."""
-        self._unread += data
+        rest = memoryview(data)
+        if self._large is not None:
+            kind, number, body = self._large
+            rest = rest[body.write(rest[: len(body) - body.tell()]) :]
+            if body.tell() == len(body):
+                self._large = None
+                yield kind, number, memoryview(body)
+        self._unread += rest
         while len(unread := self._unread) >= FRAME.size:
             kind, number, size = FRAME.unpack_from(unread)
             if size > _BODY_BYTES_MAX:
@@ -116,6 +130,10 @@ class FrameParser:
                     f"expected a frame of at most {_BODY_BYTES_MAX} bytes, got {size}"
                 )
             if len(unread) < (end := FRAME.size + size):
+                if size >= _LARGE_BODY_BYTES:
+                    self._large = kind, number, (body := _reserve(size))
+                    body.write(unread[FRAME.size :])
+                    unread.clear()
                 return
             if end > len(unread) // 2:  # copy the smaller part
                 frame = unread
@@ -124,3 +142,15 @@ class FrameParser:
                 frame = unread[:end]
                 del unread[:end]
             yield kind, number, memoryview(frame)[FRAME.size : end]
+
+
+def _reserve(size: int) -> "mmap.mmap":
+    """Memory in huge pages, if Linux has them. Filling small pages takes several times as long."""
+    import mmap
+
+    if not hasattr(mmap, "MADV_HUGEPAGE"):
+        return mmap.mmap(-1, size)
+    memory = mmap.mmap(-1, size, mmap.MAP_PRIVATE)
+    with suppress(OSError):  # the kernel was built without them
+        memory.madvise(mmap.MADV_HUGEPAGE)
+    return memory

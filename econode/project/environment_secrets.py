@@ -80,7 +80,8 @@ class Finding(NamedTuple):
 
 
 def search_secrets(content: bytes, secrets: Secrets) -> Finding:
-    readings = {content, to_utf8(content)}  # A binary file may only seem to be UTF-16.
+    converted = to_utf8(content)  # a binary file may only seem to be UTF-16
+    readings = (content,) if converted == content else (content, converted)
     if any(secrets.find(text) or holds_key(text) for text in readings):
         return Finding(has_key=True)
     matches = sorted({match for text in readings for match in list_weak_matches(text)})

@@ -16,6 +16,7 @@ _IMAGE_MEMBER = re.compile(
     rb"|[0-9a-f]{64}(/(layer\.tar|VERSION)|\.tar(\.gz|\.zst)?|\.json))$"
 )
 _GZIP, _XZ = b"\x1f\x8b", b"\xfd7zXZ\0"
+_PACKED = _GZIP, _XZ, zstandard.FRAME_HEADER
 _XZ_MEMORY_BYTES = 128 << 20
 _SIF_MARK = slice(32, 41), b"SIF_MAGIC"
 
@@ -28,7 +29,7 @@ def is_sif(head: bytes) -> bool:
 
 def is_image_head(head: bytes) -> bool:
     """Whether a file's beginning is that of a SIF file, or of an engine's archive of an image."""
-    tar = _expand(head)
+    tar = _expand(head) if head.startswith(_PACKED) else head
     offset = 0
     for _ in range(_MEMBERS_MAX):
         header = tar[offset : offset + _BLOCK]
@@ -60,8 +61,7 @@ def is_image_file(location: bytes) -> bool:
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with suppress(OSError), open(os.open(location, flags), "rb", 0) as file:
         head = file.read(_BLOCK)
-        is_packed = head.startswith((_GZIP, _XZ, zstandard.FRAME_HEADER))
-        if is_packed or head[257:262] == b"ustar":
+        if head.startswith(_PACKED) or head[257:262] == b"ustar":
             head += file.read(HEAD_BYTES)
         return is_image_head(head)
     return False

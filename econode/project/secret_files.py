@@ -66,6 +66,10 @@ _WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x 
 """A translation table that turns a token's characters into `w`, and all others into spaces."""
 _LONG_WORD = compile_later(b"w" * 20 + b"w*")
 
+_TEXT_MASK = bytes(x in b"\t\n\r" or 0x20 <= x < 0x7F for x in range(256))
+_TEXT_RUN = b"\1" * 16
+"""Each key, mark and token has so many characters of text in a row. Few binary files have."""
+
 _KEY_MARKS = (
     b"PRIVATE KEY-----",
     b"PRIVATE KEY BLOCK-----",
@@ -151,6 +155,9 @@ _UNBROKEN_RUN = compile_later(rb"[^_.:-]{11}")
 _DOTTED_NAME = compile_later(rb"[a-z_]\w{0,15}(?:\.[A-Za-z_]\w{0,23})+:?")
 _READABLE_WORD = compile_later(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a-z])")
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789_.-"
+_HEADINGS = compile_later(rb"[\w \"'()/.,;\t-]++[\r\n]")
+_TABLE_BYTES = 8_192
+_WIDE_ASCII = compile_later(rb"\0?(?:[\t-~]\0){8}")
 _COLUMN_REPEATS = 5
 """An ambiguous name, such as `token`, with this many long values is a field of a data set."""
 
@@ -161,7 +168,7 @@ def to_utf8(content: bytes) -> bytes:
         encoding = "utf-32"
     elif content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         encoding = "utf-16"
-    elif re.match(rb"\0?(?:[\t-~]\0){8}", content):  # ASCII in UTF-16, without a mark
+    elif _WIDE_ASCII.match(content):  # ASCII in UTF-16, without a mark
         encoding = "utf-16-le" if content[0] else "utf-16-be"
     else:
         return content.removeprefix(codecs.BOM_UTF8)
@@ -170,6 +177,8 @@ def to_utf8(content: bytes) -> bytes:
 
 def holds_key(text: bytes) -> bool:
     """Whether content, as `to_utf8` returns it, holds a private key or a provider's token."""
+    if not _has_text(text):
+        return False
     text = _unescape(text)
     ends = (x.end() for mark in _KEY_MARKS if mark in text for x in re.finditer(mark, text))
     return (
@@ -183,18 +192,24 @@ def list_weak_matches(text: bytes) -> Iterator[bytes]:
     """The parts of content, as `to_utf8` returns it, that may be secrets without a known format."""
     text = _unescape(text)
     lower = text.lower()
-    for mark in _KEY_MARKS:
-        yield from (rest[:_KEY_HEADER_BYTES] for rest in text.split(mark)[1:])
     values = (text[match.start(1) : match.end(1)] for match in _find(_PASSWORD_CONTEXTS, lower))
     yield from filterfalse(_is_stand_in, values)
-    values = (text[match.start(1) : match.end(1)] for match in _find(_TOKEN_CONTEXTS, lower))
-    yield from filter(_looks_random, values)
     for match in _find(_PASSWORD_SETTINGS, lower):
         if _sets_password(text, match):
             yield text[match.start("value") : match.end()]
-    yield from _list_set_tokens(text, lower)
     if _has_secret_column(lower):
         yield text  # each row may have another
+    if not _has_text(text):
+        return
+    for mark in _KEY_MARKS:
+        yield from (rest[:_KEY_HEADER_BYTES] for rest in text.split(mark)[1:])
+    values = (text[match.start(1) : match.end(1)] for match in _find(_TOKEN_CONTEXTS, lower))
+    yield from filter(_looks_random, values)
+    yield from _list_set_tokens(text, lower)
+
+
+def _has_text(content: bytes) -> bool:
+    return _TEXT_RUN in content.translate(_TEXT_MASK)
 
 
 def _unescape(text: bytes) -> bytes:
@@ -297,9 +312,9 @@ def _list_set_tokens(text: bytes, lower: bytes) -> list[bytes]:
 
 def _has_secret_column(lower: bytes) -> bool:
     """Whether a table's first rows have a value under a heading such as `password`."""
-    lines = lower[:8192].splitlines()[:10]
-    if not lines or not re.fullmatch(rb"[\w \"'()/.,;\t-]+", lines[0]):
+    if not _HEADINGS.match(lower, 0, _TABLE_BYTES):
         return False
+    lines = lower[:_TABLE_BYTES].splitlines()[:10]
     delimiter = chr(max(b",;\t", key=lines[0].count))
     import csv  # most projects never need it
 

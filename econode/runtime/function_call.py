@@ -80,7 +80,7 @@ class Runner(ABC):
     """A pickled function that decodes its own arguments, and encodes its own results."""
 
     @abstractmethod
-    def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+    def run(self, arguments: bytes) -> tuple[list[bytes], list[Path]]:
         """Run one call. Returns and raises as `Function.call` does."""
 
 
@@ -143,12 +143,12 @@ class Function:
         self._buyers_folder = parse_folder_trailer(pickled)
         self._runner: Runner | None = None
 
-    def call(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+    def call(self, arguments: bytes) -> tuple[list[bytes], list[Path]]:
         """Call the function in the current working folder.
 
-        Returns the body of the result, and the files that the result refers to, relative to that
-        folder. An exception of the function becomes the result. Only MemoryError and Shortage are
-        raised.
+        Returns the parts of the result's body, since joining them would copy a large value. Also
+        returns the files that the result refers to, relative to that folder. An exception of the
+        function becomes the result. Only MemoryError and Shortage are raised.
         """
         SANDBOX.buyers_folder = self._buyers_folder
         try:
@@ -159,9 +159,9 @@ class Function:
             attach = Attachments()
             (positional, keywords) = pickle.loads(arguments)
             body = values.encode((RETURNED, function(*positional, **keywords)), attach)
-            return body, attach.files
+            return [body], attach.files
         except BaseException as error:  # whatever the buyer's code raises is its result
-            return values.encode(describe_failure(error)), []
+            return [values.encode(describe_failure(error))], []
 
 
 def _safe_str(error: BaseException) -> str:

@@ -92,7 +92,7 @@ class Job(Runner):
     may_store: bool = True
     """Whether a large value may return as a file. Earlier releases leave it unset."""
 
-    def run(self, arguments: bytes) -> tuple[bytes, list[Path]]:
+    def run(self, arguments: bytes) -> tuple[list[bytes], list[Path]]:
         seed, SEEDS.number, function, settings, call_args = pickle.loads(arguments)
         function = function or self.function
         call_args = Parcel(*call_args)

@@ -19,7 +19,7 @@ from econode.formats.file_list import FILES_MAX
 from econode.runtime.function_call import PICKLED, RETURNED, TEXT_CHARS_MAX, Attachments
 from econode.runtime.loading import keep
 from econode.values.classes import name_class as name_class
-from econode.values.tree import Tree, decode_tree, encode_tree, encode_tree_parts
+from econode.values.tree import Tree, decode_tree, encode_tree_parts
 
 INLINE_BYTES_MAX = 63 << 20
 """A longer reply might not fit into a result, together with its list of files."""
@@ -42,28 +42,30 @@ def encode_head(
     return values.describe((PICKLED, values.Unchecked(reason), values.Unchecked(dump())))
 
 
-def encode_reply(head: Tree, notes: dict[str, Any], attach: Attachments, is_checked: bool) -> bytes:
-    """Join `head` and the notes into a result's body, in the format of `function_call.py`."""
+def encode_reply(
+    head: Tree, notes: dict[str, Any], attach: Attachments, is_checked: bool
+) -> list[bytes]:
+    """The parts of a result's body: `head` and the notes, in the format of `function_call.py`."""
     notes["attached"] = list(zip(map(str, attach.files), attach.absolute, strict=True))
     unchecked_notes = values.Unchecked({key: note for key, note in notes.items() if note})
     tree = [*head, values.describe(unchecked_notes)]
-    return encode_tree(tree if is_checked else ["unchecked", tree])
+    return encode_tree_parts(tree if is_checked else ["unchecked", tree])
 
 
-def store_if_large(body: bytes, attach: Attachments) -> bytes:
+def store_if_large(body: list[bytes], attach: Attachments) -> list[bytes]:
     """Move the head of a large reply into a last attached file, and return `(STORED, notes)`.
 
     The notes stay out of the file, because other sellers compare files byte by byte.
     """
-    if len(body) <= INLINE_BYTES_MAX or len(attach.files) == FILES_MAX:
+    if sum(map(len, body)) <= INLINE_BYTES_MAX or len(attach.files) == FILES_MAX:
         return body
-    tree = decode_tree(body)
+    tree = decode_tree(b"".join(body))
     reply = tree[1] if tree[0] == "unchecked" else tree
     notes = reply.pop()
     with (attach.folder / _STORED_PATH).open("xb") as file:
         file.writelines(encode_tree_parts(tree))
     attach.files.append(_STORED_PATH)
-    return encode_tree(["tuple", STORED, notes])
+    return encode_tree_parts(["tuple", STORED, notes])
 
 
 def dump_result(

@@ -4,8 +4,10 @@ A later command reuses the copy, and only what differs is written. Whatever a co
 hostile: nothing here follows a link.
 """
 
+import math
 import os
 import stat
+import sys
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
@@ -26,8 +28,10 @@ from node.problem import Problem
 
 Entries = Mapping[bytes, Entry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
-_BYTES_PER_ENTRY = 4_096
+BYTES_PER_ENTRY = 4_096
 _TO_LIST = stat.S_IRUSR | stat.S_IXUSR
+_NAME_CODEC = sys.getfilesystemencoding(), sys.getfilesystemencodeerrors()
+"""What `os.fsencode` uses, whose call would cost each file a tenth of its time."""
 _SETTLED_NS = 2_000_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 
@@ -67,7 +71,7 @@ class Checkout:
         self._prefix = os.fsencode(folder) + b"/"
         self._store = store
         self._owner = owner
-        self._entries: Entries = {}
+        self._entries: dict[bytes, Entry] = {}
         self._stamps: dict[bytes, Stamp] = {}
         self.size = 0
         self.skipped = 0
@@ -75,11 +79,20 @@ class Checkout:
         self.unreported: list[bytes] = []
         """The paths that it has left out for any reason, apart from caches and mounts."""
         self._collected = _Collected()
+        self._verified_at = -math.inf
+
+    def count_entries(self) -> int:
+        return len(self._entries)
+
+    def has(self, entry: Entry) -> bool:
+        return self._entries.get(entry.path) == entry
 
     def count_missing_bytes(self, wanted: Entries) -> int:
+        if wanted == self._entries:
+            return 0
         new = [entry for path, entry in wanted.items() if self._entries.get(path) != entry]
         content_bytes = manifest.count_bytes(b"".join(entry.recipe for entry in new))
-        return content_bytes + _BYTES_PER_ENTRY * len(new)
+        return content_bytes + BYTES_PER_ENTRY * len(new)
 
     def update_size(self) -> None:
         """Find the size of a folder whose command has ended without a `collect`."""
@@ -93,8 +106,11 @@ class Checkout:
 
         Chunks come from the store, or else from `read`.
         """
+        self._verified_at = -math.inf
         if not self.folder.exists():
             self._make_folder(self._prefix)
+        elif wanted == self._entries:
+            return
         stale = {path for path, entry in self._entries.items() if wanted.get(path) != entry}
         for path in sorted(stale, reverse=True):
             self._remove(path)
@@ -109,26 +125,69 @@ class Checkout:
                 self._make_folder(target)
             else:
                 os.symlink(entry.content, target)
-        self._entries = wanted
+        self._entries = dict(wanted)
         self.size = sum(size for _, size, _, _ in self._stamps.values())
+
+    def add_file(self, entry: Entry, content: Iterator[bytes] | Path) -> None:
+        """Write one file before `prepare`, from its chunks or by moving a draft.
+
+        It is left out if a folder has its name, or something else has that of a folder above it.
+        """
+        earlier = self._entries.get(entry.path)
+        if (earlier and earlier.kind is Kind.FOLDER) or not self._make_parent(entry.path):
+            return
+        if earlier:
+            self.size -= manifest.count_bytes(earlier.recipe)
+            self._remove(entry.path)
+        target = self._prefix + entry.path
+        if isinstance(content, Path):
+            if content.stat().st_size != manifest.count_bytes(entry.content):
+                raise OSError(0, "an eviction has deleted a part of the draft")
+            os.rename(content, target)
+            with open(os.open(target, READ_FLAGS), "rb", 0) as file:
+                stamp = chunking.finish_file(file.fileno(), entry, self._owner)
+        else:
+            stamp = write_file(target, entry, content, self._owner)
+        self._entries[entry.path] = entry
+        self._stamps[entry.path] = stamp
+        self.size += stamp[1] + BYTES_PER_ENTRY
+
+    def _make_parent(self, path: bytes) -> bool:
+        parent = path.rpartition(b"/")[0]
+        if known := self._entries.get(parent):
+            return known.kind is Kind.FOLDER
+        if not parent:
+            if not (self._entries or self.folder.exists()):
+                self._make_folder(self._prefix)
+        elif self._make_parent(parent):
+            self._make_folder(self._prefix + parent)
+            self._entries[parent] = Entry(parent, Kind.FOLDER)
+            self.size += BYTES_PER_ENTRY
+        else:
+            return False
+        return True
 
     def prepare_or_remove(self, wanted: Entries, read: ReadChunks | None = None) -> None:
         """Like `prepare`, but a failure leaves no folder."""
         try:
             self.prepare(wanted, read)
         except (OSError, Problem):
-            self._discard()
+            self.discard()
             raise
 
-    def discard_if_changed(self) -> None:
+    def discard_if_changed(self, trusted_s: float = 0.0) -> None:
         """Begin anew if this machine's owner has touched the idle folder.
 
         Such a change would count as the next command's result, and replace the buyer's file.
+        A look within the last `trusted_s` is not repeated, unless a command has run since.
         """
+        if time.monotonic() < self._verified_at + trusted_s:
+            return
+        self._verified_at = time.monotonic()
         with suppress(OSError):  # a part of it is gone
             if self._is_unchanged():
                 return
-        self._discard()
+        self.discard()
 
     def _is_unchanged(self) -> bool:
         children = len(os.listdir(self._prefix))
@@ -143,7 +202,8 @@ class Checkout:
                 return False
         return children == len(self._entries)
 
-    def _discard(self) -> None:
+    def discard(self) -> None:
+        self.size = 0
         self._entries = {}
         self._stamps = {}
         folders.remove(self.folder)
@@ -259,18 +319,20 @@ class _Walk:
             os.chmod(name, 0o755, dir_fd=parent)
         folder = os.open(name, READ_FLAGS | os.O_DIRECTORY, dir_fd=parent)
         try:
-            for child in map(os.fsencode, os.listdir(folder)):
-                self._visit(folder, child, prefix + child)
+            for text in os.listdir(folder):
+                child = text.encode(*_NAME_CODEC)
+                path = prefix + child
+                status = os.lstat(child, dir_fd=folder)
+                if self._known_stamps.get(path) == (stamp := make_stamp(status)):
+                    self.entries[path] = self._known[path]
+                    self.stamps[path] = stamp
+                else:
+                    self._visit_changed(folder, child, path, status)
         finally:
             os.close(folder)
 
-    def _visit(self, folder: int, name: bytes, path: bytes) -> None:
-        status = os.stat(name, dir_fd=folder, follow_symlinks=False)
-        stamp = make_stamp(status)
-        if self._known_stamps.get(path) == stamp:
-            self.entries[path] = self._known[path]
-            self.stamps[path] = stamp
-        elif path in self.earlier and self.earlier[path][0] == stamp:
+    def _visit_changed(self, folder: int, name: bytes, path: bytes, status: os.stat_result) -> None:
+        if path in self.earlier and self.earlier[path][0] == make_stamp(status):
             self.settled[path] = self.earlier[path]
             self.entries[path] = self.earlier[path][1]
         elif self._is_no_result(folder, name, path):

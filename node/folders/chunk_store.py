@@ -60,6 +60,8 @@ class ChunkStore:
         self.deletions = 0
         """Grows whenever chunks may have gone."""
         self.has_found_damage = False
+        self._last_whole: tuple[bytes, int, Lacking] | None = None
+        """A large manifest that lacked nothing at that count of deletions, and the response."""
 
     @contextmanager
     def _transaction(self) -> Iterator[sqlite3.Connection]:
@@ -95,7 +97,7 @@ class ChunkStore:
         with self._lock:
             if self._db is not None:
                 self._db.close()
-                self._db = None
+                self._db = self._last_whole = None
 
     def count_bytes(self) -> int:
         files = self._path.parent.glob(f"{self._path.name}*")
@@ -213,12 +215,18 @@ class ChunkStore:
         self, recipe: bytes, read_manifest: Callable[[bytes], list[Entry]] | None = None
     ) -> tuple[Lacking, int]:
         """The missing chunks, and their size: the manifest's until it is whole, then the files'."""
+        if (whole := self._last_whole) and whole[:2] == (recipe, self.deletions):
+            self.note_use(recipe)
+            return whole[2], 0
+        deletions = self.deletions
         keys = list(dict.fromkeys(split_keys(recipe)))
         flags = self.flag_lacking(keys)
         if has_manifest := not any(flags):
             keys = manifest.list_keys((read_manifest or self.read_manifest)(recipe))
             flags = self.flag_lacking(keys)
             self.note_use(recipe)
+            if len(keys) > _KEYS_PER_QUERY and not any(flags):
+                self._last_whole = recipe, deletions, Lacking(True, flags)
         return Lacking(has_manifest, flags), manifest.count_bytes(b"".join(compress(keys, flags)))
 
     @contextmanager

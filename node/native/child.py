@@ -170,9 +170,10 @@ def _answer_request(
                 os._exit(1)
             raise
         if os.getpid() != _LEADER_PID:
-            _exit_fork(body)
+            _exit_fork(b"".join(body))
         names = b"\0".join(map(os.fsencode, files))
-        sent_bytes += len(body)
+        body_bytes = sum(map(len, body))
+        sent_bytes += body_bytes
         is_last = number == len(calls) or sent_bytes > TURN_BYTES or time.monotonic() > deadline_s
         has_strays = not SANDBOX.is_container and _has_children()
         status = SPENT if vars(threading)["_SHUTTING_DOWN"] or has_strays else RETURNED
@@ -182,8 +183,8 @@ def _answer_request(
             or _has_leftovers(folder)
             or bool(request_poller.poll(0))  # the node has asked to stop early
         )
-        replies.write(REPLY.pack(status, is_last, len(names), len(body)) + names)
-        replies.write(body)
+        replies.write(REPLY.pack(status, is_last, len(names), body_bytes) + names)
+        replies.writelines(body)
         replies.flush()
         if is_last:
             return

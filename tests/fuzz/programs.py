@@ -58,6 +58,7 @@ def make_messages():
         messages.Probe(b"python", b"/p", "", b""),
         messages.Forget(b"/p"),
         *(message for message, _ in CASES),
+        messages.Expect(b"/p", make_key(b"x"), b""),
         messages.Chunks([b"x"]),
         messages.Input(bytes(16), 0, b"x", True, False),
         messages.Progress(

@@ -12,6 +12,7 @@ from econode.exec.display import make_reading_meter
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.pack import dependencies, includes
+from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
 from econode.exec.pack.notices import JOBS_NAMED, Notices
 from econode.exec.pack.parcel import Cargo, Parcel
@@ -39,7 +40,8 @@ class Packer:
 
     Invariants:
     - A seller gets a `Parcel` only once the user's consent covers it: by `pack`, or by `admit`
-      after `may_join`. Uploads and orders need that parcel.
+      after `may_join`. Uploads and orders need that parcel. Only an `EarlyUpload` comes before it,
+      from a scan whose scope that consent covers.
     - A shipment includes a seller's held results only if the whole job runs at that seller. No new
       seller may join such a shipment.
 
@@ -56,12 +58,17 @@ class Packer:
         """The newest of each seller. Without a lock, an entry is only ever replaced as a whole."""
         self._supplies: dict[str, threading.Event] = {}
         """The event that ends the supply, for each seller that gets files on demand."""
+        self._early: EarlyUpload | None = None
+        self._has_new_seller = False
+        """Whether an early upload has recorded a seller that the project had not gone to."""
         self._system: SystemBundle | None = None
         if placer.system.is_likely():
             self._open_system()
 
     def close(self) -> None:
         self.stop_supplying()
+        if self._early is not None:
+            self._early.abandon()
         if self._system is not None:
             self._system.close()
 
@@ -92,10 +99,14 @@ class Packer:
             git_view = GitView.NONE
         self._settle_image(candidates)
         self._propose_packages(candidates)
-        shipment, candidates = self._ask(candidates, partial(self._scan, only_seller, git_view))
+        is_single = only_seller and self._options.each is None
+        early_to = candidates[0] if is_single and candidates[0].abilities.expects_files else None
+        scan = partial(self._scan, only_seller, git_view, early_to=early_to)
+        shipment, candidates = self._ask(candidates, scan)
         self._name_other_systems(candidates)
         history = shipment.project.history
-        is_first = note_sellers(history, recipients)
+        is_first = note_sellers(history, recipients) or self._has_new_seller
+        self._has_new_seller = False
         if candidates:
             answered = self._consent.read_answers(recipients)
             notices = Notices(shipment, self._consent, self._options.argv)
@@ -120,19 +131,43 @@ class Packer:
         self.parcels[peer] = replace(parcel, shipment=shipment)
         return self.parcels[peer]
 
-    def _scan(self, only_seller: str | None, git_view: GitView, scope: Scope) -> Shipment:
+    def _scan(
+        self,
+        only_seller: str | None,
+        git_view: GitView,
+        scope: Scope,
+        early_to: Candidate | None = None,
+    ) -> Shipment:
+        """The user must have agreed that `early_to` gets all of the scope."""
+        project = self._job.open_project(scope.root)
+        self._await_early_upload()
+        if early_to is not None:
+            on_start = partial(self._note_early_seller, project.history, early_to.peer)
+            self._early = EarlyUpload(early_to.seller, scope.root, on_start)
         shipment = pack(
-            self._job.open_project(scope.root),
+            project,
             scope,
             only_seller,
             self._consent.settings.replace_data,
             partial(make_reading_meter, self._display),
             git_view,
+            self._early,
         )
+        if self._early is not None:
+            self._early.end_scan()
         self._display.note_stayed_home(shipment.scan.left)
         for line in Notices(shipment, self._consent, self._options.argv).list_lapsed():
             self._display.print_status(line)
         return shipment
+
+    def _note_early_seller(self, history: History, peer: str) -> None:
+        """So `--forget` reaches it, even if the job ends before its order."""
+        self._has_new_seller |= note_sellers(history, [peer])
+
+    def _await_early_upload(self) -> None:
+        if self._early is not None:
+            self._early.wait()
+            self._early = None
 
     def _make_parcel(self, shipment: Shipment, candidate: Candidate) -> Parcel:
         target = candidate.target
@@ -296,6 +331,7 @@ class Packer:
 
         With a `host`, that gets the files in the seller's place.
         """
+        self._await_early_upload()
         shipment, environment = parcel.shipment, parcel.environment
         if self._options.has_fresh_cache and parcel.candidate.abilities.can_forget:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)

@@ -50,7 +50,8 @@ def _try_upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
     may_enclose = parcel.candidate.abilities.stores_offered_chunks
     history = shipment.project.history if may_enclose else None
     source = shipment.open_unhashed_chunks
-    manifest = transfer.upload(seller, shipment.entries.values(), source, job.display, history)
+    entries, root = shipment.entries.values(), shipment.scope.root
+    manifest = transfer.upload(seller, entries, source, job.display, history, root)
     return Upload(parcel, manifest, included)
 
 

@@ -9,6 +9,7 @@ import hashlib
 import struct
 from collections.abc import Iterable
 from enum import IntEnum
+from operator import attrgetter
 from typing import Annotated
 
 import msgspec
@@ -100,7 +101,7 @@ def check_size(recipe: bytes) -> None:
 
 
 def encode_manifest(entries: Iterable[Entry]) -> bytes:
-    ordered = sorted(entries, key=lambda entry: entry.path)
+    ordered = sorted(entries, key=attrgetter("path"))
     return msgspec.msgpack.encode(ordered) if ordered else b""
 
 

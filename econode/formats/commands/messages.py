@@ -268,10 +268,25 @@ class Probe(msgspec.Struct, frozen=True, tag="probe"):
 
 
 class Offer(msgspec.Struct, frozen=True, tag="offer"):
-    """Asks which chunks of a folder the seller lacks, once it has stored these `chunks`."""
+    """Asks which chunks of a folder the seller lacks, once it has stored these `chunks`.
+
+    With the `path` of a coming order, the seller may write the files as their chunks arrive.
+    """
 
     manifest: bytes
     chunks: _Chunks = []
+    path: bytes = b""
+
+
+class Expect(msgspec.Struct, frozen=True, tag="expect"):
+    """Asks which of these `keys` the seller lacks, while the project at `path` is still scanned.
+
+    `files` is a manifest of files that will be whole once those have come.
+    """
+
+    path: bytes
+    keys: bytes
+    files: bytes
 
 
 class Lacking(msgspec.Struct, frozen=True, tag="lacking"):
@@ -448,6 +463,7 @@ class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
 Request = (
     Probe
     | Offer
+    | Expect
     | Chunks
     | Get
     | Poll

@@ -65,6 +65,8 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
     """A `Progress` has the kind of its phase. Since 0.7.0."""
     heeds_named_edits: bool
     """The seller obeys a step's `named` paths. Since 0.7.0."""
+    expects_files: bool
+    """The seller takes an `Expect`. Since 0.7.0."""
 
     @classmethod
     def from_revision(cls, revision: int) -> Self:
@@ -90,6 +92,7 @@ class SellerAbilities(msgspec.Struct, frozen=True, kw_only=True):
             replaces_inputs=revision >= _REVISION_OF_SYSTEMS,
             names_phases=revision >= _REVISION_OF_SYSTEMS,
             heeds_named_edits=revision >= _REVISION_OF_SYSTEMS,
+            expects_files=revision >= _REVISION_OF_SYSTEMS,
         )
 
 

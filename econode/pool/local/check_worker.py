@@ -81,7 +81,7 @@ class _Checker:
             body, files = _load(check.code).call(check.arguments)
         finally:
             self._redirection.end()
-        return "done", body, [check.folder / file for file in files]
+        return "done", b"".join(body), [check.folder / file for file in files]
 
     def _lay_out(self, check: Check) -> None:
         listing = self._listed.entries

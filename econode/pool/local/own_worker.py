@@ -119,7 +119,7 @@ class _Worker:
         has_drawn = SEEDS.is_seeded_by_initializer or SEEDS.probe_seed_use()
         notes |= {"read": [*SURROUNDINGS.notes], "drew": has_drawn}
         body = replies.encode_reply(head, notes, attach, self._start.is_checked)
-        return "done", body, [attach.folder / file for file in attach.files]
+        return "done", b"".join(body), [attach.folder / file for file in attach.files]
 
     def _set_up(self, uses_numpy: bool) -> None:
         start = self._start

@@ -97,7 +97,8 @@ def test_commits_come_home_as_a_bundle_and_change_nothing(user):
 
 
 def test_git_begins_to_work_once_the_user_sends_it(user):
-    shell(user.folder, f"{REPOSITORY}; echo 2 >a.py")
+    (user.folder / "b.py").write_text('password = "tr0ub4dor3x"')
+    shell(user.folder, f"{REPOSITORY}; git add b.py; echo 2 >a.py")
     with Workspace(yes=True) as space:
         assert "!.git" in " ".join(sh(space, "git diff").summary.notes)
         (user.folder / ".econodeignore").write_text("!.git")
@@ -105,7 +106,7 @@ def test_git_begins_to_work_once_the_user_sends_it(user):
         assert done.stdout == "second\nfirst\n"
         assert "second" in follow_advice(user.folder, done.summary.notes)
         sh(space, "touch .git/index.lock")
-        (user.folder / "a.py").write_text('password = "tr0ub4dor3x"')
+        (user.folder / "b.py").write_text("pass")  # it goes now, so git there must look at it again
         assert "index.lock" in " ".join(sh(space, "rm .git/index.lock").summary.notes)
         assert "index.lock" not in " ".join(sh(space, "true").summary.notes)
         late = "until [ -e /tmp/go ]; do sleep .05; done; git commit -qm late --allow-empty"

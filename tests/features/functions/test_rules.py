@@ -1,6 +1,7 @@
 """The rules of direct packs that need no node: bills by time, turns, and a job's machines."""
 
 from collections import Counter
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -66,11 +67,13 @@ async def test_the_buyer_with_the_fewest_packs_is_next_and_the_other_is_asked_to
     assert order[3:] == [third]
 
 
-@given(st.lists(st.binary(max_size=40), max_size=6), st.integers(1, 30))
-def test_frames_come_whole_however_their_stream_is_cut(bodies, size):
+@given(st.lists(st.binary(max_size=40), max_size=6), st.integers(1, 30), st.integers(1, 50))
+def test_frames_come_whole_however_their_stream_is_cut(bodies, size, large):
     stream, frames = b"".join(FRAME.pack(b"r", 7, len(x)) + x for x in bodies), FrameParser()
-    found = [x for at in range(0, len(stream), size) for x in frames.feed(stream[at : at + size])]
-    assert found == [(b"r", 7, each) for each in bodies]
+    parts = [stream[at : at + size] for at in range(0, len(stream), size)]
+    with patch("econode.formats.direct_packs._LARGE_BODY_BYTES", large):
+        found = [frame for part in parts for frame in frames.feed(part)]
+    assert (found, frames.is_partial) == ([(b"r", 7, each) for each in bodies], False)
 
 
 @given(st.lists(st.tuples(st.integers(0, 5_000), st.integers(0, 5_000)), max_size=80))

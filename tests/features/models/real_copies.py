@@ -1,6 +1,6 @@
-"""Real copies of a model under llama.cpp. `MODEL_COPIES` names a folder with three files:
+"""Real copies of a model under llama.cpp. `MODEL_COPIES` names a folder with four files:
 
-- `true.gguf`: SmolLM2-360M-Instruct in Q8_0, and `true-Q4_K_M.gguf`, quantised from that;
+- `true.gguf`: SmolLM2-360M-Instruct in Q8_0, and from that `true-Q4_K_M.gguf` and `true-Q4_0.gguf`;
 - `small.gguf`: SmolLM2-135M-Instruct in Q8_0.
 
 Running this module records the checks' scores that test_model_records.py replays.
@@ -30,6 +30,8 @@ COPIES = {
     "Q4_K_M": ("true-Q4_K_M.gguf",),
     "135M": ("small.gguf",),
 }
+_FOR_PANELS = {"Q4_0": ("true-Q4_0.gguf",)}
+"""On one core, Q4_K_M reads a prompt too slowly for a panel's many requests."""
 TASKS = "Explain {} simply.", "Write a short story about {}.", "Give advice about {}.", "Define {}."
 TOPICS = (
     *("rain", "chess", "bridges", "sleep", "volcanoes", "bread", "money", "bees", "trains"),
@@ -46,7 +48,7 @@ def list_prompts(count, seed):
 
 
 def open_copy(name, folder):
-    file, *options = COPIES[name]
+    file, *options = (COPIES | _FOR_PANELS)[name]
     command = [shutil.which("llama-server"), "--model", str(FOLDER / file), "--alias", "small"]
     command += ["--host", "127.0.0.1", "--ctx-size", "2048", "--parallel", "1", "--offline"]
     (folder / name).mkdir(exist_ok=True)

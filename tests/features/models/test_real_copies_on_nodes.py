@@ -136,7 +136,7 @@ def members(tmp_path):
     ways = ("vote", "judge", "second-round")
     panels = (f'{x} = {{ models = {json.dumps(SELLERS)}, way = "{x}" }}' for x in ways)
     with open_market(tmp_path) as market, ExitStack() as opened:
-        for seller, copy in zip(SELLERS, ("reference", "Q4_K_M", "135M"), strict=True):
+        for seller, copy in zip(SELLERS, ("reference", "Q4_0", "135M"), strict=True):
             endpoint = opened.enter_context(open_copy(copy, tmp_path))
             market.lab.environment[KEY_VARIABLE] = endpoint.key
             market.lab.type(

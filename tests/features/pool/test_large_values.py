@@ -20,7 +20,7 @@ def sent(request, tmp_path, monkeypatch):
     attach = Attachments()
     head = replies.encode_head([bytes(2_000), 0.1, Path("plot.png")], attach, (), bytes)
     whole = replies.encode_reply(head, {"output": [("stdout", b"hello")]}, attach, request.param)
-    return whole, Outcome(replies.store_if_large(whole, attach), attach.files)
+    return b"".join(whole), Outcome(b"".join(replies.store_if_large(whole, attach)), attach.files)
 
 
 def test_the_reply_is_restored_exactly(sent):

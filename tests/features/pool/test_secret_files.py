@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from econode.pool.capture.offer_rules import OfferRules
+from econode.project import secret_files
 from econode.project.environment_secrets import Secrets, contains_credentials, search_secrets
 from econode.project.secret_files import holds_key
 
@@ -91,6 +92,16 @@ def test_tokens_stay_also_in_notebooks(form):
     assert stays(text)
     assert stays(json.dumps({"cells": [{"source": f"import os\n{text}\n"}]}))
     assert not stays(form.replace("§", "x" * 32))
+
+
+@pytest.mark.parametrize("form", [*TOKEN_FORMS, *PASSWORD_FORMS, "key=§", "AKIA§", "sk-§"])
+def test_the_short_way_for_binary_files_misses_nothing(form, monkeypatch):
+    dice = random.Random(form)
+    texts = [form.replace("§", draw(size, seed=size)).encode() for size in range(4, 40)]
+    files = [dice.randbytes(50) + b"\xff" + text + b"\xff" + dice.randbytes(50) for text in texts]
+    found = [search_secrets(content, Secrets({})) for content in files]
+    monkeypatch.setattr(secret_files, "_has_text", lambda _: True)
+    assert found == [search_secrets(content, Secrets({})) for content in files]
 
 
 @pytest.mark.parametrize("form", PASSWORD_FORMS)

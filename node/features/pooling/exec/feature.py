@@ -26,6 +26,7 @@ from node.features.pooling.exec.seller.rights import ContainerRights
 from node.features.pooling.exec.seller.steps.step_requests import StepServer
 from node.features.pooling.exec.seller.storage import CommandStorage
 from node.features.pooling.exec.seller.system_requests import SystemServer
+from node.features.pooling.exec.seller.uploads import UploadServer
 from node.features.pooling.exec.seller.ware import CommandSales
 
 FEATURE = Feature(
@@ -33,6 +34,7 @@ FEATURE = Feature(
     per_node=(
         Channel,
         CommandStorage,
+        UploadServer,
         ContainerRights,
         StepServer,
         SystemServer,

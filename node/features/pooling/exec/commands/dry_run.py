@@ -42,7 +42,7 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     if options.image:
         lines.append(f"asks   the image {options.image}: it needs your yes, or --yes")
     elif options.system is not False and sys.platform == "linux":
-        from econode.exec.pack.system_preview import preview_system
+        from node.features.pooling.exec.commands.system_preview import preview_system
 
         lines += preview_system(options, consent, Display(partial(typer.echo, err=True)))
     files = sum(entry.kind is Kind.FILE for entry in entries.values())

@@ -21,6 +21,8 @@ from node.folders.checkout import Entries, check_tree
 from node.folders.surroundings import create_surroundings
 
 _IDLE_COPIES_KEPT = 2
+_PROBE_TRUSTED_SECONDS = 10.0
+"""For so long, the look at a checkout that a probe has caused serves its order."""
 _ZONES = b"/usr/share/zoneinfo/"
 _to_thread = trio.to_thread.run_sync
 
@@ -52,8 +54,10 @@ class Workspace:
                 mounts += await self._write_included()
             if self._command.checkout is not None:  # a retry goes on with the files that it wrote
                 return mounts
+            if space.layout is not None and space.layout.path == order.path:
+                space.end_layout()
             checkout = self._command.checkout = space.take_checkout(order.path)
-            await _to_thread(checkout.discard_if_changed)
+            await _to_thread(checkout.discard_if_changed, _PROBE_TRUSTED_SECONDS)
             missing_bytes = await _to_thread(checkout.count_missing_bytes, entries)
             await self._storage.ensure_free_bytes(space, missing_bytes)
             await _to_thread(checkout.prepare, entries)

@@ -9,7 +9,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.environments.program_packages import explain_missing, suggest_option
-from econode.formats.commands import manifest, messages
+from econode.formats.commands import messages
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, split_keys
 from econode.formats.commands.messages import (
@@ -18,6 +18,7 @@ from econode.formats.commands.messages import (
     Collect,
     Collected,
     Done,
+    Expect,
     Fetched,
     Forget,
     Get,
@@ -62,6 +63,7 @@ from node.features.pooling.exec.seller.rights import LOST_MACHINE, ContainerRigh
 from node.features.pooling.exec.seller.steps.step_requests import CommandEnded, StepServer
 from node.features.pooling.exec.seller.storage import CommandStorage, Space
 from node.features.pooling.exec.seller.system_requests import SystemServer
+from node.features.pooling.exec.seller.uploads import UploadServer
 from node.features.pooling.exec.seller.ware import CommandSales
 from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.pricing import Pricing
@@ -76,7 +78,6 @@ _ARRIVAL_SECONDS = 1.0
 the request may overtake them."""
 _PAYMENT_POLL_SECONDS = 0.05
 _INPUT_WAIT_SECONDS = 6 * _LONG_POLL_SECONDS
-_OFFERS_KEPT = 64
 _SURVEYED_CHARS_MAX = 300
 _UNPAID = "the command's time has not been paid for"
 _to_thread = trio.to_thread.run_sync
@@ -90,6 +91,7 @@ class CommandServer:
         self._runner = node.services[CommandRunner]
         self._steps = node.services[StepServer]
         self._systems = node.services[SystemServer]
+        self._uploads = node.services[UploadServer]
         self._channel = node.services[Channel]
         self._channel.serve = self._serve
 
@@ -98,7 +100,7 @@ class CommandServer:
             return messages.encode(Refusal(LOST_MACHINE))
         try:
             request: Request = messages.decode(data, Request)
-            if isinstance(request, Probe | Offer | Chunks):
+            if isinstance(request, Probe | Offer | Expect | Chunks):
                 response = await self._handle_upload(buyer, request)
             elif isinstance(request, SystemRequest):
                 response = await self._handle_system_request(buyer, job, request)
@@ -127,24 +129,15 @@ class CommandServer:
 
     # --- folders ----------------------------------------------------------------------------------
 
-    async def _handle_upload(self, buyer: bytes, request: Probe | Offer | Chunks) -> Response:
+    async def _handle_upload(
+        self, buyer: bytes, request: Probe | Offer | Expect | Chunks
+    ) -> Response:
         if isinstance(refusal := self._node.services[Wares].find(messages.WARE, buyer), str):
             return Refusal(refusal)
         if isinstance(request, Probe):
+            self._uploads.note_probe(buyer, request.path)
             return await self._find_obstacle(request) or await self._describe(buyer, request)
-        space = self._storage.open_space(buyer)
-        async with space.lock:
-            await self._storage.store_chunks(space, request.chunks)
-            if isinstance(request, Chunks):
-                return Done()
-            manifest.check_size(request.manifest)
-            space.offered = (*space.offered[-_OFFERS_KEPT:], request.manifest)
-            lacking, size = await _to_thread(
-                space.store.list_lacking, request.manifest, space.read_manifest
-            )
-            needed_bytes = 2 * size  # stored, and then copied for the run
-            await self._storage.ensure_free_bytes(space, needed_bytes)
-            return lacking
+        return await self._uploads.handle(buyer, request)
 
     async def _handle_system_request(
         self, buyer: bytes, job: bytes, request: SystemRequest

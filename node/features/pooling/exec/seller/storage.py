@@ -9,8 +9,8 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import Callable, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 from math import inf
 from pathlib import Path
@@ -39,6 +39,7 @@ from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
 from node.folders.checkout import Checkout, Entries, check_tree, read_chunks
 from node.folders.chunk_store import ChunkStore, NewerStore
+from node.folders.early_layout import EarlyLayout
 from node.folders.surroundings import collect_leftovers
 from node.machine.clock import read_clock_ms
 from node.native import folders
@@ -56,6 +57,7 @@ _RECENT_SECONDS = 60.0
 _SYSTEM_KEPT_SECONDS = 30 * 86_400
 """Longer than other cached files, since a system can take a home line an hour."""
 _IDLE_CHECKOUTS_MIN = 4
+_DRAFT = "draft"
 _to_thread = trio.to_thread.run_sync
 
 
@@ -73,6 +75,7 @@ class Space:
         self.commands = commands
         self.idle_checkouts: list[tuple[bytes, Checkout]] = []
         """Unused checkouts with the buyer's paths of them, the oldest first."""
+        self.layout: EarlyLayout | None = None
         self.included: dict[bytes, Checkout] = {}
         """Read-only copies of included files, which commands share, by their manifests' recipes."""
         self.caches = HomeCaches(folder / "caches")
@@ -105,6 +108,7 @@ class Space:
             if folder.name not in needed:
                 folders.remove(folder)
         folders.empty(self.folder / "shared")
+        (self.folder / _DRAFT).unlink(missing_ok=True)
         self.caches.load()
         self.systems.load()
 
@@ -114,6 +118,7 @@ class Space:
         checkouts += self.included.values()
         streams = self.commands.stream_bytes
         copies = sum(checkout.size for checkout in checkouts) + self.shared_bytes
+        copies += self.layout.reserved_bytes if self.layout else 0
         stores = (self.store, self.caches, self.systems)
         return sum(store.count_bytes() for store in stores) + copies + streams
 
@@ -184,6 +189,26 @@ class Space:
                 del self.idle_checkouts[index]
                 return checkout
         return self.make_checkout()
+
+    @asynccontextmanager
+    async def borrow_checkout(self, path: bytes) -> AsyncIterator[Checkout]:
+        """Yield a project's idle checkout, which nothing evicts meanwhile. Needs the lock."""
+        checkout = self.take_checkout(path)
+        try:
+            yield checkout
+        finally:
+            self.idle_checkouts.append((path, checkout))
+        await self.trim_idle_checkouts()
+
+    def begin_layout(self, path: bytes) -> EarlyLayout:
+        self.end_layout()
+        self.layout = EarlyLayout(path, self.store, self.folder / _DRAFT)
+        return self.layout
+
+    def end_layout(self) -> None:
+        if self.layout is not None:
+            self.layout.close()
+            self.layout = None
 
     def make_checkout(self) -> Checkout:
         return self._open_checkout(secrets.token_hex(8))
@@ -264,6 +289,10 @@ class Space:
                 needed.update(make_key(entry.recipe) for entry in listings)
         self.systems.evict(used_before_s, needed)
 
+    async def trim_idle_checkouts(self) -> None:
+        running = sum(other.container is not None for other in list(self.commands.with_checkout))
+        await self.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))
+
     async def trim_checkouts(self, count_max: int) -> None:
         while len(self.idle_checkouts) > count_max:
             _, oldest = self.idle_checkouts.pop(0)
@@ -276,6 +305,7 @@ class Space:
         await _to_thread(self.store.evict, time.time() - unused_s, self._list_needed())
 
     async def _drop_copies(self) -> None:
+        self.end_layout()
         await self.trim_checkouts(0)
         await self.trim_included(0)
         if all(command.record.outcome for command in self.commands.values()):
@@ -417,11 +447,17 @@ class CommandStorage:
             )
             raise OSError(0, f"it has room for {free_bytes:,} bytes, and needs {size:,}; {remedy}")
 
-    async def store_chunks(self, space: Space, chunks: list[bytes]) -> None:
-        """The caller has the space's lock."""
-        if chunks:
-            await self.ensure_free_bytes(space, sum(map(len, chunks)))
-            await _to_thread(lambda: space.store.put({make_key(x): x for x in chunks}))
+    async def store_chunks(self, space: Space, chunks: list[bytes]) -> dict[bytes, bytes]:
+        """Returns them by their keys. The caller has the space's lock."""
+
+        def store() -> dict[bytes, bytes]:
+            space.store.put(by_key := {make_key(chunk): chunk for chunk in chunks})
+            return by_key
+
+        if not chunks:
+            return {}
+        await self.ensure_free_bytes(space, sum(map(len, chunks)))
+        return await _to_thread(store)
 
     async def collect(self, space: Space, command: HostedRun) -> bytes:
         """Store a command's file changes so far; return their recipe. May raise InvalidBytes."""
@@ -464,5 +500,4 @@ class CommandStorage:
         await self._node.services[RunStore].flush()  # before another command gets the folder
         space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
-        running = sum(other.container is not None for other in list(space.commands.with_checkout))
-        await space.trim_checkouts(max(_IDLE_CHECKOUTS_MIN, running))
+        await space.trim_idle_checkouts()
