@@ -11,7 +11,6 @@ from typing import TYPE_CHECKING
 
 import msgspec
 
-from econode.exec.deliver.ending import INTERRUPTED_EXIT_CODE, deliver
 from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
@@ -54,6 +53,9 @@ def run_single(job: OpenJob, placer: Placer, packer: Packer) -> int:
             award = _award(job, placer, packer)
         if job.options.is_detached:
             return _detach(job, placer, packer, award)
+        # This is slow to import, and the seller is starting the container meanwhile.
+        from econode.exec.deliver.ending import INTERRUPTED_EXIT_CODE, deliver
+
         purchase = award.purchase
         if ports is not None:
             ports.start(purchase.command.seller, purchase.command.run)

@@ -21,7 +21,6 @@ from econode.folders.commit_facts import (
     read_commit,
     read_work_tree,
 )
-from econode.folders.git_script import SCRIPT
 from econode.folders.history import History
 from econode.folders.repository import find_repository
 from econode.folders.scanning import Scan
@@ -164,6 +163,8 @@ def make_stand_ins(
             outer_git in scan.included or find_mount_obstacle(os.fsdecode(outer_git))
         ):
             stand_ins.outer_git = outer_git
+        from econode.folders.git_script import SCRIPT  # only a repository needs it
+
         stand_ins.add_file(own + b"bin/git", SCRIPT, 0o755)
         stand_ins.add_folder(own + b"unanswered")
         stand_ins.programs = stand_ins.programs or own + b"bin"

@@ -25,6 +25,8 @@ from econode.project.ignoring import IGNORE_FILE
 from econode.project.writing import ReplacedFiles
 
 SECRET_SEARCH_BYTES = 1 << 20
+_IN_USE_NS = 300 * 10**9
+"""Writes through a mapping renew a file's times only after each flush, about twice a minute."""
 _SETTLED_NS = 50_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 _SECOND_NS = 1_000_000_000
@@ -168,7 +170,7 @@ class Project:
                 if on_chunk is not None:
                     on_chunk(key, chunk)
             may_be_torn = on_chunk is not None and len(recipe) > manifest.KEY_BYTES
-            is_torn = may_be_torn and make_stamp(os.fstat(descriptor)) != make_stamp(status)
+            is_torn = may_be_torn and _has_changed(descriptor, status, bytes(recipe))
         finally:
             os.close(descriptor)
         if is_torn:  # no upload reads those chunks again, so none would notice the change
@@ -192,6 +194,23 @@ class Project:
         stamp = make_stamp(status)
         self._index[path] = _Indexed(stamp, recipe, has_plain_name, finding, self._secrets_digest)
         self._is_index_changed = True
+
+
+def may_be_in_use(status: os.stat_result) -> bool:
+    """Whether a program may still be writing a file."""
+    return time.time_ns() - status.st_ctime_ns < _IN_USE_NS
+
+
+def _has_changed(descriptor: int, status: os.stat_result, recipe: bytes) -> bool:
+    if make_stamp(os.fstat(descriptor)) != make_stamp(status):
+        return True
+    offset = 0
+    for key in manifest.split_keys(recipe) if may_be_in_use(status) else ():
+        chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
+        if manifest.make_key(chunk) != key:
+            return True
+        offset += len(chunk)
+    return False
 
 
 def _take_head(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

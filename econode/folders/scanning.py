@@ -5,7 +5,7 @@ import os
 import stat
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field
 from functools import cached_property
 from itertools import chain
@@ -14,8 +14,9 @@ from typing import NamedTuple, Protocol
 from msgspec.structs import replace
 
 from econode.errors import Error
+from econode.folders.chunking import Stamp, make_stamp
 from econode.folders.history import EMPTY_TOPIC
-from econode.folders.project import SECRET_SEARCH_BYTES, Project
+from econode.folders.project import SECRET_SEARCH_BYTES, Project, may_be_in_use
 from econode.folders.repository import TrackedPaths
 from econode.folders.scope import (
     WHOLE_IMAGE,
@@ -154,6 +155,7 @@ class Scanner:
         self._recipient = recipient
         self._scope = scope
         self._unread: list[ListedFile] = []
+        self._in_use: list[tuple[ListedFile, Stamp]] = []
         self._scan = Scan()
         self._tracked = TrackedPaths()
         self._includes = scope.list_paths(ExtraKind.INCLUDE)
@@ -183,7 +185,7 @@ class Scanner:
         new = (x for x in self._unread if not self._project.is_indexed(x.path, x.status))
         on_read = make_meter(sum(file.status.st_size for file in new))
         with _explain_errors():
-            for file in self._unread:
+            for file in chain(self._unread, self._list_changed()):
                 try:
                     self._read(file, on_read)
                 except FileNotFoundError:  # it was deleted meanwhile
@@ -219,11 +221,25 @@ class Scanner:
     ) -> tuple[Entry, Finding]:
         if (recipient := self._recipient) is None or file.has_doubtful_name:
             return self._project.read_file(file.path, file.location, status, on_read)
+        if may_be_in_use(status) and not self._project.is_indexed(file.path, status):
+            self._in_use.append((file, make_stamp(status)))
         read = self._project.read_file(
             file.path, file.location, status, on_read, recipient.add_chunk
         )
         recipient.end_file(read[0] if file.entries is self._scan.entries else None)
         return read
+
+    def _list_changed(self) -> Iterator[ListedFile]:
+        """Drop and yield the files that have changed since the recipient got them.
+
+        No upload reads those again, and a database's files must be of nearly one moment.
+        """
+        for file, stamp in self._in_use[:]:
+            with suppress(FileNotFoundError):
+                if make_stamp(os.lstat(file.location)) == stamp:
+                    continue
+            file.entries.pop(file.path, None)
+            yield file
 
     def _is_needed(self, location: bytes) -> bool:
         below = (name for _, _, names in os.walk(location) for name in names)

@@ -11,15 +11,13 @@ direction, the WebSocket's binary messages together form one stream of frames. A
 """
 
 import enum
+import mmap
 import struct
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 from econode.formats.pack_format import InvalidPack, decode_items, encode_items
-
-if TYPE_CHECKING:
-    import mmap
 
 SUBPROTOCOL = "econode-packs"
 DIRECT_BYTES_MAX = 64 << 20
@@ -144,10 +142,8 @@ class FrameParser:
             yield kind, number, memoryview(frame)[FRAME.size : end]
 
 
-def _reserve(size: int) -> "mmap.mmap":
+def _reserve(size: int) -> mmap.mmap:
     """Memory in huge pages, if Linux has them. Filling small pages takes several times as long."""
-    import mmap
-
     if not hasattr(mmap, "MADV_HUGEPAGE"):
         return mmap.mmap(-1, size)
     memory = mmap.mmap(-1, size, mmap.MAP_PRIVATE)

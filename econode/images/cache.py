@@ -96,11 +96,11 @@ def flatten(source: Source, machine: str, folder: Path) -> Image:
     """Write the contents of an image's files into an empty folder. Raises BadImage or OSError."""
     with tempfile.TemporaryDirectory(dir=folder) as scratch:
         settings, layers = choose_image(source.open(Path(scratch)), source.tag, machine)
-        stored_bytes = source.stored_bytes or sum(x.path.stat().st_size for x in set(layers))
+        stored_bytes = source.stored_bytes or sum(x.blob.size for x in set(layers))
         budget = Budget(stored_bytes)
         flattener = Flattener(folder, budget)
         for layer in layers:
-            with layer.path.open("rb") as file:
+            with layer.blob.open() as file:
                 flattener.add_layer(archive := Archive(file, budget))
             if archive.digest != layer.digest:
                 raise BadImage(f"its layer {layer.digest[:19]!r} is damaged")

@@ -8,7 +8,6 @@ import os
 import tarfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from functools import partial
 from pathlib import Path
 from typing import IO
 
@@ -137,14 +136,18 @@ class Flattener:
         if member.size:
             node.number = self._files_written
             self._files_written += 1
-            keys = []
-            with (self._folder / str(node.number)).open("w+b") as file:
+            keys, block_keys, rest = [], [], bytearray()
+            with open(f"{self._folder}/{node.number}", "wb") as file:
                 for chunk in cut_stream(content.read, member.size):
-                    file.write(chunk)
                     keys.append(make_key(chunk))
-                file.seek(0)
-                blocks = iter(partial(file.read, BLOCK_BYTES), b"")
-                self.block_recipes.append(b"".join(map(make_key, blocks)))
+                    rest += chunk
+                    while len(rest) > BLOCK_BYTES:
+                        file.write(block := bytes(rest[:BLOCK_BYTES]))
+                        block_keys.append(make_key(block))
+                        del rest[:BLOCK_BYTES]
+                file.write(rest)
+            block_keys.append(keys[0] if len(keys) == 1 else make_key(bytes(rest)))
+            self.block_recipes.append(b"".join(block_keys))
             node.content = b"".join(keys)
         return node
 

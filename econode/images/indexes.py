@@ -3,15 +3,14 @@
 import hashlib
 import re
 from collections.abc import Callable, Iterator, Sequence
-from pathlib import Path
 from typing import Annotated, NamedTuple, TypeVar
 
 import msgspec
 
-from econode.images.unpacking import BadImage
+from econode.images.unpacking import BadImage, Blob
 
 _T = TypeVar("_T")
-Locate = Callable[[str], Path | None]
+Locate = Callable[[str], Blob | None]
 """Finds a regular file of the layout by its relative name."""
 
 _DOCUMENT_BYTES_MAX = 4 << 20
@@ -70,7 +69,7 @@ class _Candidate(NamedTuple):
 
 
 class Layer(NamedTuple):
-    path: Path
+    blob: Blob
     digest: str
     """That of the uncompressed archive."""
 
@@ -147,14 +146,14 @@ def _walk_index(locate: Locate) -> Iterator[_Candidate]:
                 raise BadImage(f"its index names more than {_DOCUMENTS_MAX:,} images")
 
 
-def _require(locate: Locate, name: str) -> Path:
-    if (path := locate(name)) is None:
+def _require(locate: Locate, name: str) -> Blob:
+    if (blob := locate(name)) is None:
         raise BadImage(f"it lacks its part {name[:100]!r}")
-    return path
+    return blob
 
 
 def _read(locate: Locate, name: str, kind: type[_T]) -> _T:
-    with _require(locate, name).open("rb") as file:
+    with _require(locate, name).open() as file:
         data = file.read(_DOCUMENT_BYTES_MAX)
     named = re.search(r"([0-9a-f]{64})(\.json)?\Z", name)
     if named and hashlib.sha256(data).hexdigest() != named[1]:

@@ -14,7 +14,7 @@ from typing import cast
 
 from econode.folders.chunking import make_stamp
 from econode.images.indexes import Locate, choose_image
-from econode.images.unpacking import Archive, BadImage, Budget, explain_damage
+from econode.images.unpacking import Archive, BadImage, Blob, Budget, explain_damage
 from econode.project.image_files import is_sif
 from econode.text.wording import flag
 
@@ -52,10 +52,10 @@ class _Layout(Source):
         self.tag = tag
         with suppress(BadImage):  # reading the image reports that
             layers = choose_image(self._locate, tag, "").layers
-            self.least_bytes = sum(layer.path.stat().st_size for layer in set(layers))
+            self.least_bytes = sum(layer.blob.size for layer in set(layers))
 
-    def _locate(self, name: str) -> Path | None:
-        return path if (path := self._folder / name).is_file() else None
+    def _locate(self, name: str) -> Blob | None:
+        return Blob(path, path.stat().st_size) if (path := self._folder / name).is_file() else None
 
     def open(self, scratch: Path) -> Locate:
         return self._locate
@@ -75,7 +75,7 @@ class _ArchiveFile(Source):
 
     def open(self, scratch: Path) -> Locate:
         with open(self._path, "rb") as file:
-            return extract_parts(file, scratch, Budget(self.stored_bytes))
+            return extract_parts(file, scratch, Budget(self.stored_bytes), Path(self._path))
 
 
 class _EngineImage(Source):
@@ -104,21 +104,29 @@ class _EngineImage(Source):
                 raise BadImage(detail, "") from None
 
 
-def extract_parts(file: io.BufferedReader, scratch: Path, budget: Budget) -> Locate:
-    """Write an archive's files into `scratch`, under numbers. Raises BadImage or OSError."""
-    paths: dict[str, Path] = {}
+def extract_parts(
+    file: io.BufferedReader, scratch: Path, budget: Budget, origin: Path | None = None
+) -> Locate:
+    """Write an archive's files into `scratch`, under numbers. Raises BadImage or OSError.
+
+    Those of a plain archive are read in place, if its `origin` is known.
+    """
+    blobs: dict[str, Blob] = {}
     links: dict[str, str] = {}
+    archive = Archive(file, budget, may_seek=origin is not None)
     with explain_damage():
-        for number, (member, content) in enumerate(Archive(file, budget).list_members()):
+        for number, (member, content) in enumerate(archive.list_members()):
             name = posixpath.normpath(member.name)
-            if content is not None:
-                paths[name] = scratch / str(number)
-                with paths[name].open("wb") as copy:
+            if content is not None and origin and archive.skips and not member.issparse():
+                blobs[name] = Blob(origin, member.size, member.offset_data)
+            elif content is not None:
+                blobs[name] = Blob(scratch / str(number), member.size)
+                with blobs[name].path.open("wb") as copy:
                     shutil.copyfileobj(content, copy)
             elif member.issym():  # Docker links a layer that occurs twice
                 target = posixpath.join(posixpath.dirname(name), member.linkname)
                 links[name] = posixpath.normpath(target)
-    return lambda name: paths.get(links.get(name, name))
+    return lambda name: blobs.get(links.get(name, name))
 
 
 def find_source(typed: str) -> Source:

@@ -10,7 +10,8 @@ import tarfile
 import zlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import IO, Any, cast
+from pathlib import Path
+from typing import IO, Any, NamedTuple, cast
 
 import zstandard
 
@@ -61,6 +62,37 @@ class Budget:
             raise BadImage(detail, "look for a huge empty file in it, such as /var/log/lastlog")
 
 
+class Blob(NamedTuple):
+    """A part of an image: `size` bytes of a file, from `start` on."""
+
+    path: Path
+    size: int
+    start: int = 0
+
+    def open(self) -> io.BufferedReader:
+        file = self.path.open("rb", 0)
+        file.seek(self.start)
+        return io.BufferedReader(_Excerpt(file, self.size), _READ_BYTES)
+
+
+class _Excerpt(io.RawIOBase):
+    def __init__(self, file: io.FileIO, size: int) -> None:
+        self._file = file
+        self._bytes_left = size
+
+    def readable(self) -> bool:
+        return True
+
+    def readinto(self, buffer: Any) -> int:
+        count = self._file.readinto(memoryview(buffer)[: self._bytes_left])
+        self._bytes_left -= count
+        return count
+
+    def close(self) -> None:
+        self._file.close()
+        super().close()
+
+
 class _ForwardFile:
     """Lets `tarfile` take a stream for a file, as long as it only moves forward."""
 
@@ -68,6 +100,8 @@ class _ForwardFile:
         self._read = read
         self._budget = budget
         self._position = 0
+        self.skip: Callable[[int], object] | None = None
+        """Moves to a position without reading. The digest is then of no use."""
         self.hasher = hashlib.sha256()
         self.header_bytes_left: int | None = _HEADER_BYTES_MAX
         """None while a member's content is read."""
@@ -90,6 +124,9 @@ class _ForwardFile:
     def seek(self, position: int) -> None:
         if position < self._position:
             raise ValueError("a header points backwards")
+        if self.skip is not None:
+            self.skip(position)
+            self._position = position
         while self._take(min(_READ_BYTES, position - self._position)):
             pass
 
@@ -117,9 +154,12 @@ def explain_damage() -> Iterator[None]:
 
 
 class Archive:
-    """Methods raise BadImage and OSError, within `explain_damage`."""
+    """Methods raise BadImage and OSError, within `explain_damage`.
 
-    def __init__(self, file: io.BufferedReader, budget: Budget) -> None:
+    If it `may_seek` and is not compressed, it `skips` the contents that nobody reads.
+    """
+
+    def __init__(self, file: io.BufferedReader, budget: Budget, may_seek: bool = False) -> None:
         magic = file.peek(4)
         plain: io.BufferedIOBase = file
         if magic.startswith(b"\x1f\x8b"):
@@ -129,6 +169,9 @@ class Archive:
             plain = io.BufferedReader(cast(Any, reader))
         self._budget = budget
         self._file = _ForwardFile(plain.read, budget)
+        self.skips = may_seek and plain is file
+        if self.skips:
+            self._file.skip = file.seek
 
     def list_members(self) -> Iterator[tuple[tarfile.TarInfo, IO[bytes] | None]]:
         """Each member, with the content of a regular file. That is readable until the next one."""

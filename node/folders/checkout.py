@@ -108,6 +108,7 @@ class Checkout:
         """
         self._verified_at = -math.inf
         if not self.folder.exists():
+            self._entries, self._stamps = {}, {}
             self._make_folder(self._prefix)
         elif wanted == self._entries:
             return

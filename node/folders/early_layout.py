@@ -9,12 +9,15 @@ from itertools import compress, groupby
 from pathlib import Path
 
 from econode.folders.chunking import batch_keys
-from econode.formats.commands.manifest import KEY_BYTES, Entry, count_bytes, split_keys
+from econode.formats.commands.manifest import ENTRIES_MAX, KEY_BYTES, Entry, count_bytes, split_keys
 from node.folders.checkout import BYTES_PER_ENTRY, Checkout
 from node.folders.chunk_store import ChunkStore
 
 _BATCHES_PER_TURN = 4
 """A turn delays the response to an upload's message, so it must be short."""
+_MEMORY_BYTES_MAX = 32 << 20
+"""For the awaited files. A manifest that repeats one key is tiny on the wire."""
+_MEMORY_BYTES_PER_KEY = 160
 
 
 class EarlyLayout:
@@ -28,7 +31,7 @@ class EarlyLayout:
         self._store = store
         self._draft = draft
         self._awaited = deque[tuple[Entry, bytes]]()
-        self._drafted_keys = 0
+        self._drafted_keys = self._memory_bytes = 0
         self.reserved_bytes = 0
         """The room that the awaited files will take, and the draft."""
 
@@ -36,8 +39,10 @@ class EarlyLayout:
         """Await the first of these files that the checkout lacks, as far as they fit."""
         for entry in entries:
             if entry.recipe and not checkout.has(entry):
-                if (size := _measure(entry)) > bytes_max:
+                size, memory_bytes = _measure(entry), self._memory_bytes + _measure_memory(entry)
+                if size > bytes_max or memory_bytes > _MEMORY_BYTES_MAX:
                     return
+                self._memory_bytes = memory_bytes
                 bytes_max -= size
                 self.reserved_bytes += size
                 self._awaited.extend((entry, key) for key in split_keys(entry.content))
@@ -59,6 +64,8 @@ class EarlyLayout:
                 return
 
     def _write(self, checkout: Checkout, entry: Entry, chunks: list[bytes]) -> None:
+        if checkout.count_entries() >= ENTRIES_MAX:
+            raise OSError(0, "the folder has more files than any project")
         count = len(entry.content) // KEY_BYTES
         if len(chunks) == count:
             checkout.add_file(entry, iter(chunks))
@@ -71,6 +78,7 @@ class EarlyLayout:
             self._drafted_keys = 0
             checkout.add_file(entry, self._draft)
         self.reserved_bytes -= _measure(entry)
+        self._memory_bytes -= _measure_memory(entry)
 
     def close(self) -> None:
         self._draft.unlink(missing_ok=True)
@@ -79,3 +87,7 @@ class EarlyLayout:
 def _measure(entry: Entry) -> int:
     """Each folder above the file may be new, too."""
     return count_bytes(entry.content) + BYTES_PER_ENTRY * (1 + entry.path.count(b"/"))
+
+
+def _measure_memory(entry: Entry) -> int:
+    return len(entry.path) + _MEMORY_BYTES_PER_KEY * (1 + len(entry.content) // KEY_BYTES)

@@ -60,5 +60,7 @@ def require_image(head: bytes) -> None:
 
 def choose_from_archive(data: bytes) -> int:
     with tempfile.TemporaryDirectory() as folder:
-        locate = extract_parts(_open(data), Path(folder), Budget(len(data)))
+        (origin := Path(folder, "archive")).write_bytes(data)
+        with origin.open("rb") as file:
+            locate = extract_parts(file, Path(folder), Budget(len(data)), origin)
         return len(choose_image(locate, "", "").layers)

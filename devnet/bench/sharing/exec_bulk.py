@@ -1,4 +1,4 @@
-"""Measures a large file of random bytes on its way out and back, beside rsync and the floor."""
+"""Measures many small files, and a large one on its way out and back, beside rsync."""
 
 import filecmp
 import os
@@ -6,6 +6,7 @@ import shutil
 import time
 from collections import defaultdict
 from collections.abc import Sequence
+from itertools import product
 from pathlib import Path
 
 from devnet.bench.report import Recorder
@@ -15,6 +16,9 @@ from node.problem import Problem
 
 _MEGABYTES = 400
 _BYTES = _MEGABYTES * 10**6
+_FILES = 50_000
+_SETTLING_SECONDS = 3
+"""A scan reads a file again if it was as new as the last scan."""
 _FLOORS = {"the floor": False, "the floor with SHA-256": True}
 
 
@@ -33,6 +37,27 @@ def compare_bulk(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int
             seconds[f"on loopback: {name}"].append(_time_floor(top, hashes))
     for name, times in sorted(seconds.items()):
         recorder.add(f"{_MEGABYTES} MB {name}", "s", times)
+    _compare_small_files(recorder, top, ways, rounds)
+
+
+def _compare_small_files(recorder: Recorder, top: Path, ways: Sequence[Way], rounds: int) -> None:
+    seconds = defaultdict[str, list[float]](list)
+    for number in range(rounds):
+        write_small_files(project := top / f"many-{number}", _FILES)
+        for state, way in product(("new", "unchanged"), ways):
+            began_s = time.monotonic()
+            way.run(project, ["test", "-s", "0/0.dat"])
+            seconds[f"{state}: {way.name}"].append(time.monotonic() - began_s)
+    for name, times in seconds.items():
+        recorder.add(f"{_FILES:,} files of 4 kB, {name}", "s", times)
+
+
+def write_small_files(project: Path, count: int) -> None:
+    for number in range(count):
+        (folder := project / str(number // 100)).mkdir(parents=True, exist_ok=True)
+        (folder / f"{number}.dat").write_bytes(os.urandom(4_000))
+    os.sync()
+    time.sleep(_SETTLING_SECONDS)
 
 
 def write_random(path: Path, megabytes: int = _MEGABYTES) -> None:

@@ -12,7 +12,7 @@ def commands(
     rounds: Annotated[int, typer.Option(min=1, max=100, help="How often each is measured.")] = 3,
     sizes: Annotated[
         bool,
-        typer.Option("--sizes", help="Also 50,000 files, one of 5 GB, an image; needs 25 GB."),
+        typer.Option("--sizes", help="Also 500,000 files, one of 5 GB, an image; needs 25 GB."),
     ] = False,
     loop: Annotated[
         bool,

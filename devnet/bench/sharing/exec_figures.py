@@ -16,7 +16,7 @@ from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.overnight import LINE
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.report import Recorder, Report
-from devnet.bench.sharing.exec_bulk import compare_bulk
+from devnet.bench.sharing.exec_bulk import compare_bulk, write_small_files
 from devnet.bench.sharing.exec_crowded import measure_crowded
 from devnet.bench.sharing.exec_image import compare_starts
 from devnet.bench.sharing.exec_loop import compare_edits, compare_streams
@@ -147,7 +147,6 @@ def _measure_sizes(recorder: Recorder, top: Path, rounds: int) -> None:
             for name, peak in peaks.items():
                 recorder.add(f"a file of {size // 10**6:,} MB: {name}", "MiB", [peak / _MIB])
             shutil.rmtree(project)
-        for count in (SMALL_FILES, 10 * SMALL_FILES):
-            _write_small(project := top / f"files-{count}", random.Random(count), count)
-            os.sync()
+        for count in (50_000, 500_000):
+            write_small_files(project := top / f"files-{count}", count)
             recorder.add(f"{count:,} files on loopback", "s", [_time(partial(_exec, top), project)])

@@ -34,6 +34,11 @@ def compare_starts(recorder: Recorder, top: Path, rounds: int) -> None:
     pairs = [(run(*options), run()) for _ in range(rounds)]
     recorder.add("an image of 1 GB: a later run", "s", [inside for inside, _ in pairs])
     recorder.add("a run without an image", "s", [plain for _, plain in pairs])
+    write_archive(top)
+    os.sync()
+    began_s = time.monotonic()
+    way.run_detached(project, [_PROGRAM], options)  # only a detached job needs every file
+    recorder.add("an image of 1 GB: the first run, sent whole", "s", [time.monotonic() - began_s])
 
 
 def _add_random_files(tar: tarfile.TarFile) -> None:

@@ -49,6 +49,12 @@ class Exec:
         """Send the project, run a command in it, and fetch the changes."""
         _run([*self._command, *options, "--", *argv], cwd=project, env=self._variables)
 
+    def run_detached(self, project: Path, argv: Sequence[str], options: Sequence[str]) -> None:
+        """Detach a command, and wait for its end."""
+        command = [*self._command, "--detach", *options, "--", *argv]
+        job = _run(command, cwd=project, env=self._variables).strip()
+        _run([command[0], "job", "wait", job], cwd=project, env=self._variables)
+
     def start(
         self, project: Path, argv: Sequence[str], options: Sequence[str], **streams: Any
     ) -> AbstractContextManager[Process]:
@@ -151,10 +157,11 @@ def _connect_ssh(top: Path, site: Routers, stack: ExitStack) -> Ssh:
     return Ssh(ssh, host)
 
 
-def _run(command: Sequence[str], **options: Any) -> None:
+def _run(command: Sequence[str], **options: Any) -> str:
     ended = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, **options)
     if ended.returncode:
         raise Problem("bench", f"{command[0]} failed: {ended.stderr.decode()}")
+    return ended.stdout.decode()
 
 
 @contextmanager

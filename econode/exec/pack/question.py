@@ -4,6 +4,7 @@ import os
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import partial
+from typing import TYPE_CHECKING
 
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
 from econode.exec.path_names import PathNames
@@ -13,11 +14,13 @@ from econode.folders.project import Project
 from econode.folders.scanning import Scan
 from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, Scope
 from econode.folders.shipment import Shipment
-from econode.folders.surveying import Survey, Surveyor
 from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
 from econode.project.languages import list_cached
 from econode.text.quantities import format_count
+
+if TYPE_CHECKING:
+    from econode.folders.surveying import Survey
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
@@ -101,6 +104,8 @@ class Question:
 
     def _ask(self, is_first: bool) -> bool:
         """True if the user has agreed to all. The sizes come from the listing."""
+        from econode.folders.surveying import Surveyor  # most runs ask nothing
+
         consent = self._consent
         answers = consent.read_answers(self._recipients)
         proposed = consent.proposed - answers.keys()
@@ -143,7 +148,7 @@ def _make_refusal() -> Problem:
 
 
 def _describe_extras(
-    extras: set[Extra], survey: Survey, names: PathNames, consent: Consent
+    extras: set[Extra], survey: "Survey", names: PathNames, consent: Consent
 ) -> Iterator[Text]:
     settings = consent.settings_file.name
 

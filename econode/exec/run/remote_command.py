@@ -6,14 +6,13 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
+from typing import TYPE_CHECKING
 
 from econode.errors import Error
 from econode.exec import transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.link import Seller, SellerFailed
-from econode.folders.delivery import Delivery
-from econode.folders.placing import Report
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, count_bytes, make_key
 from econode.formats.commands.messages import (
@@ -31,6 +30,10 @@ from econode.formats.commands.steps import Signal
 from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
 from econode.pool.remote.line import Ending
 from econode.problem import Problem
+
+if TYPE_CHECKING:
+    from econode.folders.delivery import Delivery
+    from econode.folders.placing import Report
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
@@ -161,7 +164,9 @@ class RemoteCommand:
             if not waits and is_at_log_end:
                 return None
 
-    def fetch(self, outcome: Outcome | None, delivery: Delivery, display: Display | None) -> Report:
+    def fetch(
+        self, outcome: Outcome | None, delivery: "Delivery", display: Display | None
+    ) -> "Report":
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
         changes = self.changes = self.list_changes(outcome)
         if display and outcome and (line := outcome.describe_ended_programs()):
@@ -188,7 +193,7 @@ class RemoteCommand:
         return transfer.download(self.seller, display, keys, self._enclosed)
 
     def _fetch_leftovers(
-        self, leftovers: Leftovers, delivery: Delivery, display: Display | None
+        self, leftovers: Leftovers, delivery: "Delivery", display: Display | None
     ) -> None:
         files = transfer.download_manifest(self.seller, leftovers.files)
         size = count_bytes(b"".join(entry.recipe for entry in files))

@@ -1,7 +1,10 @@
 """Files leave while the scan still runs, and are laid out while they arrive."""
 
+import mmap
 import os
 import random
+import shutil
+import tracemalloc
 from collections import defaultdict
 from contextlib import closing, suppress
 from math import inf
@@ -151,17 +154,33 @@ def test_an_interrupted_upload_goes_on_where_it_was(tmp_path, requests):
     assert len(set(partner.chunks)) == len(partner.chunks)
 
 
-def test_a_file_that_changes_while_it_leaves_arrives_in_one_version(tmp_path, monkeypatch):
-    partner = Partner(tmp_path, "head -c 6000000 /dev/zero >data")
-    add_chunk, new = early_upload.EarlyUpload.add_chunk, os.urandom(6_000_000)
+def run_at_first_chunk(monkeypatch, change):
+    add_chunk, changes = early_upload.EarlyUpload.add_chunk, [change]
 
     def change_and_add(*arguments):
-        monkeypatch.setattr(early_upload.EarlyUpload, "add_chunk", add_chunk)
-        (partner.home / "data").write_bytes(new)
+        if changes:
+            changes.pop()()
         add_chunk(*arguments)
 
     monkeypatch.setattr(early_upload.EarlyUpload, "add_chunk", change_and_add)
-    assert partner.prepare(partner.upload(partner.scan())) == {"data": (new, False)}
+
+
+@pytest.mark.parametrize("is_mapped", [False, True])
+def test_a_file_that_changes_while_it_leaves_arrives_whole(tmp_path, monkeypatch, is_mapped):
+    partner, new = Partner(tmp_path, "head -c 6000000 /dev/zero >data"), os.urandom(6_000_000)
+    with (partner.home / "data").open("r+b", 0) as file, mmap.mmap(file.fileno(), 0) as mapping:
+        mapping[:] = b"1" * len(new)  # later writes to these pages leave the times alone
+        target = mapping if is_mapped else file
+        run_at_first_chunk(monkeypatch, lambda: target.write(new))
+        assert partner.prepare(partner.upload(partner.scan())) == {"data": (new, False)}
+
+
+@pytest.mark.parametrize("change", ["echo two | tee a b", "rm a b", PRIVATE["a key"] + "; cp p* a"])
+def test_a_file_that_changes_later_in_the_scan_is_read_again(tmp_path, monkeypatch, change):
+    partner = Partner(tmp_path, "echo one >a")
+    run_at_first_chunk(monkeypatch, lambda: shell(partner.home, f"touch b; {change}"))
+    found = partner.prepare(partner.upload(partner.scan()))
+    assert found == ({"a": (b"two\n", False)} if "two" in change else {})
 
 
 @pytest.mark.parametrize("seed", range(12))
@@ -207,13 +226,42 @@ def test_no_expected_file_is_written_through_a_link_or_outside(tmp_path):
     assert read_tree(outside.parent) == {"below": None}
 
 
-def test_copies_of_one_chunk_cannot_fill_the_disk(tmp_path):
+def test_copies_of_one_key_cannot_fill_the_memory(tmp_path):
+    partner, key = Partner(tmp_path, ""), make_key(b"x")
+    tracemalloc.start()
+    for number in range(8):
+        files = encode_manifest([Entry(b"%d" % number, Kind.FILE, key * 100_000)])
+        partner.ask(Expect(partner.root, key, files), Lacking)
+    partner.received.clear()
+    kept, _ = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert kept < 50_000_000
+
+
+def test_a_checkout_that_vanishes_after_its_last_look_is_written_anew(tmp_path):
+    partner = Partner(tmp_path, FILLER)
+    partner.prepare(recipe := partner.upload(partner.scan()))
+    shutil.rmtree(partner.checkout.folder)
+    partner.checkout.prepare(partner.space.read_entries([recipe]))
+    assert read_tree(partner.checkout.folder) == read_tree(partner.home)
+
+
+@pytest.mark.parametrize("room", [inf, QUOTA // 2])
+def test_copies_of_one_chunk_cannot_fill_the_disk(tmp_path, monkeypatch, room):
     partner = Partner(tmp_path, "")
+
+    def count_written():
+        return sum(x.stat().st_size for x in partner.space.folder.rglob("*") if x.is_file())
+
+    def measure_disk(_):
+        return SimpleNamespace(free=storage._RESERVE_BYTES + room - count_written())
+
+    monkeypatch.setattr(shutil, "disk_usage", measure_disk)
     recipe, _ = cut_bytes(content := os.urandom(8_000))
-    with suppress(OSError):
-        for number in range(40):
-            announce(partner, Entry(b"%d" % number, Kind.FILE, recipe * 200), content=content)
-            for _ in range(20):
-                partner.ask(Chunks([]), Done)
-    written = sum(x.stat().st_size for x in partner.space.folder.rglob("*") if x.is_file())
-    assert 3_000_000 < written <= QUOTA
+    partner.ask(Chunks([content]), Done)
+    for number in range(40):
+        files = encode_manifest([Entry(b"%d" % number, Kind.FILE, recipe * 200)])
+        partner.ask(Expect(partner.root, recipe, files), Lacking)
+    for _ in range(400):
+        partner.ask(Chunks([]), Done)
+    assert 3_000_000 < count_written() <= min(room, QUOTA)

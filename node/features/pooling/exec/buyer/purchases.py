@@ -357,7 +357,7 @@ def _carries_files(data: bytes) -> bool:
     with suppress(InvalidBytes):  # the seller refuses it
         request = messages.decode(data, messages.Request)
         is_edit = isinstance(request, StartStep) and bool(request.edits)
-        return is_edit or isinstance(request, messages.Offer | messages.Chunks)
+        return is_edit or isinstance(request, messages.Offer | messages.Expect | messages.Chunks)
     return False
 
 

@@ -391,7 +391,8 @@ class CommandStorage:
     def count_free_bytes(self, space: Space) -> int:
         quota = self._node.config.storage.command_bytes_max
         used = {other: other.count_bytes() for other in self.spaces.values()}
-        free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES
+        awaited = sum(other.layout.reserved_bytes for other in used if other.layout is not None)
+        free = shutil.disk_usage(self._folder).free - _RESERVE_BYTES - awaited
         buyer_quota = quota // 2
         return max(0, min(buyer_quota - used[space], quota - sum(used.values()), free))
 

@@ -78,6 +78,9 @@ class UploadServer:
     async def _write_files(
         self, space: Space, layout: EarlyLayout, arrived: Mapping[bytes, bytes]
     ) -> None:
+        if not self._storage.count_free_bytes(space):  # something else has taken the reserved room
+            space.end_layout()
+            return
         async with space.borrow_checkout(layout.path) as checkout:
             try:
                 await _to_thread(layout.advance, checkout, arrived)
