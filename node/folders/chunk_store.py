@@ -10,7 +10,7 @@ import threading
 import time
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager, nullcontext, suppress
 from itertools import compress
 from pathlib import Path
 from typing import Any
@@ -27,7 +27,7 @@ _FORMAT = Format(
     pragmas="""
         PRAGMA page_size = 16384; PRAGMA auto_vacuum = FULL;
         PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;
-        PRAGMA journal_size_limit = 33554432;
+        PRAGMA journal_size_limit = 33554432; PRAGMA cache_size = -49152;
     """,
     tables=(
         "CREATE TABLE IF NOT EXISTS chunks (key BLOB PRIMARY KEY, data BLOB NOT NULL)",
@@ -41,6 +41,9 @@ _FORMAT = Format(
 )
 _KEYS_PER_QUERY = 500
 _PACKED_BYTES_MIN = 256 << 10
+_PACKED_PER_COMMIT = 64
+"""Keys are random, so each batch changes pages all over the index, and a commit writes those. A
+crash loses the places of the last batches; an order waits for `sync`."""
 
 
 class NewerStore(OSError):
@@ -56,7 +59,7 @@ class ChunkStore:
         self._packs = PackFiles(path.with_name(f"{path.name}-packs"))
         self._lock = threading.RLock()
         self._db: sqlite3.Connection | None = None
-        self._eviction_suspensions = 0
+        self._eviction_suspensions = self._packed_batches = 0
         self.deletions = 0
         """Grows whenever chunks may have gone."""
         self.has_found_damage = False
@@ -64,13 +67,13 @@ class ChunkStore:
         """A large manifest that lacked nothing at that count of deletions, and the response."""
 
     @contextmanager
-    def _transaction(self) -> Iterator[sqlite3.Connection]:
+    def _transaction(self, commits: bool = True) -> Iterator[sqlite3.Connection]:
         try:
             with self._lock:
                 if self._db is None:
                     self._db = open_database(self._path, _FORMAT)
                     self._recover(self._db)
-                with self._db:
+                with self._db if commits else nullcontext():
                     yield self._db
         except NewerFormat as error:
             raise NewerStore(0, f"{error.detail}; {error.remedy} on the seller's machine") from None
@@ -96,6 +99,8 @@ class ChunkStore:
     def close(self) -> None:
         with self._lock:
             if self._db is not None:
+                with suppress(sqlite3.Error):  # the buyer sends those chunks again
+                    self._db.commit()
                 self._db.close()
                 self._db = self._last_whole = None
 
@@ -105,12 +110,16 @@ class ChunkStore:
 
     def put(self, chunks: dict[bytes, bytes]) -> None:
         """Store chunks under keys that the caller has computed."""
-        with self._transaction() as db:
+        with self._transaction(commits=False) as db:
             keys = list(compress(chunks, self.flag_lacking(list(chunks))))
             if manifest.count_bytes(b"".join(keys)) >= _PACKED_BYTES_MIN:
                 self._pack(db, keys, [chunks[key] for key in keys])
+                self._packed_batches += 1
+                if self._packed_batches % _PACKED_PER_COMMIT:
+                    return
             else:
                 db.executemany("INSERT INTO chunks VALUES (?, ?)", ((x, chunks[x]) for x in keys))
+            db.commit()
 
     def _pack(self, db: sqlite3.Connection, keys: list[bytes], chunks: list[bytes]) -> None:
         places = self._packs.append(chunks)
@@ -171,7 +180,7 @@ class ChunkStore:
         for start in range(0, len(keys), _KEYS_PER_QUERY):
             batch = keys[start : start + _KEYS_PER_QUERY]
             query = f"SELECT {columns} FROM {table} WHERE key IN ({','.join('?' * len(batch))})"
-            with self._transaction() as db:
+            with self._transaction(commits=False) as db:
                 rows = db.execute(query, batch).fetchall()
             yield from rows
 

@@ -46,6 +46,8 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         held = start("mv", "gone.csv", "sub/held.pt")
         detached = start("--detach", "cp", "/etc/hostname", "late.csv")
         run(old, "ann", "job", "logs", detached, "--follow")
+        # That release loses a call that has ended, if it is killed before the buyer's node knows.
+        wait_until(lambda: lab.type("ann", "job", "show", detached)["state"] == "done", "its end")
         lab.nodes["bob"].kill()
         lab.environment["PYTHONPATH"] = str(ROOT)
         lab.start("bob")
