@@ -47,7 +47,7 @@ def test_a_pair_upgrades_one_side_at_a_time(tmp_path):
         detached = start("--detach", "cp", "/etc/hostname", "late.csv")
         run(old, "ann", "job", "logs", detached, "--follow")
         # That release loses a call that has ended, if it is killed before the buyer's node knows.
-        wait_until(lambda: lab.type("ann", "job", "show", detached)["state"] == "done", "its end")
+        lab.wait("ann", lambda node: node.jobs.get(detached)["state"] == "done", "end its job")
         lab.nodes["bob"].kill()
         lab.environment["PYTHONPATH"] = str(ROOT)
         lab.start("bob")

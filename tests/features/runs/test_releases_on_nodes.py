@@ -66,12 +66,15 @@ class Pair(Lab):
         return shown
 
     def restart_as_new(self, name):
+        self.restart_as(name, ROOT)
+
+    def restart_as(self, name, release):
         def has_bid(node):
             return any(not bid["obstacle"] for bid in node.ask("GET", "/v1/commands/bids")["bids"])
 
         stop_all([self.nodes[name]])
-        self.releases[name] = ROOT
-        self.environment["PYTHONPATH"] = str(ROOT)
+        self.releases[name] = release
+        self.environment["PYTHONPATH"] = str(release)
         self.start(name)
         for buyer in (name, PARTNERS[name]):
             self.wait(buyer, has_bid, "get a bid")
