@@ -119,6 +119,10 @@ RunOption = Annotated[
         " the first node's home; DEVNET_HOMES lists the others, separated by colons.",
     ),
 ]
+DetailsOption = Annotated[
+    bool,
+    typer.Option("--details", help="Also show the tasks' results and times, and the nodes' ports."),
+]
 KeepOption = Annotated[bool, typer.Option("--keep", help="Keep the folder with the nodes' homes.")]
 
 
@@ -138,6 +142,7 @@ def devnet(
     storm: StormOption = None,
     live: LiveOption = False,
     run: RunOption = None,
+    details: DetailsOption = False,
 ) -> None:
     """Run a local network with a real job.
 
@@ -177,7 +182,9 @@ def devnet(
     files = workload.choose_files(job, seed)[: chaos.tasks if chaos else None]
     interactive = sys.stdout.isatty() and sys.stderr.isatty() and not json
     holds = interactive and not leave and chaos is None
-    wish = _Wish(files, restart, interactive, holds, json, keep or bool(home), chaos, live)
+    is_brief = not (details or job or roles or chaos or restart != "none")
+    keeps = keep or bool(home)
+    wish = _Wish(files, restart, interactive, holds, json, keeps, chaos, live, is_brief)
     open_plan = partial(manifest.open_folder, nodes=nodes, byzantine=roles, seed=seed)
     raise typer.Exit(_run_in_folder(home, open_plan, wish, command))
 
@@ -268,6 +275,8 @@ class _Wish:
     chaos: "Plan | None" = None
     live: bool = False
     """Read commands that inject faults from standard input."""
+    is_brief: bool = False
+    """Whether the user has asked for nothing about the tasks."""
 
 
 def _open_folder(
@@ -299,11 +308,10 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
 
     from devnet.chaos import orders
     from devnet.chaos.conductor import open_wires
-    from devnet.command_report import render_report
     from devnet.manifest import get_home
     from devnet.orchestrator import Devnet
     from devnet.selling import prepare_selling
-    from devnet.summary import render_summary, summarise
+    from devnet.summary import render_ending, summarise
 
     reporter = _make_reporter(wish.interactive and not wish.live)
     obstacle = None if wish.chaos else prepare_selling(folder, plan)
@@ -318,10 +326,6 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
             home = get_home(folder, plan.nodes[0])
             reporter.tell(f"the dashboard, live: {home.find_dashboard()}")
         command = _run_first_command(network, obstacle)
-        if not wish.json:
-            # The live view is redrawn in place, so on a terminal only it may print.
-            tell = reporter.tell if wish.interactive else typer.echo
-            tell("\n".join(["", *render_report(command), ""]))
         network.run_job(wish.files, wish.restart)
         network.wait_at_rest()
         seen = network.observe()
@@ -334,9 +338,9 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
         if summary.ok and not wish.keeps:
             summary = msgspec.structs.replace(summary, folder=None)
         named = {seen.files[task]: output for task, output in seen.results.items()}
-        show(summary, wish.json, lambda: render_summary(summary, named))
+        show(summary, wish.json, lambda: render_ending(summary, named, wish.is_brief))
         if wish.holds:
-            _hold(network, sells_commands=obstacle is None)
+            _hold(network, sells_commands=obstacle is None, is_brief=wish.is_brief)
         return summary
     finally:
         reporter.close()
@@ -366,7 +370,7 @@ def _make_reporter(interactive: bool) -> Any:
     return PlainReporter(sys.stderr)
 
 
-def _hold(network: "Devnet", *, sells_commands: bool) -> None:
+def _hold(network: "Devnet", *, sells_commands: bool, is_brief: bool) -> None:
     """Keep the network up until a signal arrives, which is the normal end.
 
     A node that ends is reported but is no failure: users may kill one to see what happens.
@@ -375,7 +379,7 @@ def _hold(network: "Devnet", *, sells_commands: bool) -> None:
     from devnet.processes import Interrupted
     from devnet.reporter import PlainReporter
 
-    for line in list_commands(network, sells_commands=sells_commands):
+    for line in list_commands(network, sells_commands=sells_commands, is_brief=is_brief):
         typer.echo(line)
     network.set_step("the network runs until Ctrl-C", PlainReporter(sys.stderr))
     homes = {plan.name: get_home(network.folder, plan).path for plan in network.plan.nodes}
@@ -393,7 +397,9 @@ def _hold(network: "Devnet", *, sells_commands: bool) -> None:
                 )
 
 
-def list_commands(network: "Devnet", *, sells_commands: bool = True) -> list[str]:
+def list_commands(
+    network: "Devnet", *, sells_commands: bool = True, is_brief: bool = False
+) -> list[str]:
     """List the running network's addresses, and commands that the user can try on it."""
     from devnet.command_report import TYPED
     from devnet.manifest import MANIFEST_NAME, get_home
@@ -402,22 +408,23 @@ def list_commands(network: "Devnet", *, sells_commands: bool = True) -> list[str
     first = get_home(network.folder, plans[0])
     last = get_home(network.folder, plans[-1])
     lines = ["", f"Dashboard of {plans[0].name}: {first.find_dashboard()}"]
-    for plan in plans:
+    for plan in () if is_brief else plans:
         info = get_home(network.folder, plan).load_info()
         if info is not None:
             lines.append(f"{plan.name}: peers on {', '.join(info.listen)}, API on {info.api_url}")
     sample = network.folder / MANIFEST_NAME  # any file will do
     programs = _link_program()
+    examples = [f"  {TYPED}    # in a folder with that program"] if sells_commands else []
+    if not (is_brief and examples):
+        examples += render_examples(None, last.path, sample, "econode")
     return [
         *lines,
-        "",
         "To use this network from any folder, paste this line into another terminal:",
         "",
         f'export ECONODE_HOME={quote(first.path)} PATH={quote(programs)}:"$PATH"',
         "",
         "Then try there:",
-        *([f"  {TYPED}    # in a folder with that program"] if sells_commands else []),
-        *render_examples(None, last.path, sample, "econode"),
+        *examples,
     ]
 
 

@@ -87,9 +87,9 @@ def _list_rows(report: CommandReport) -> list[tuple[str, str]]:
         where = f"ordered by PBFT in batch {report.position}, and in all {report.ledgers} ledgers"
         rows.append(("", where))
     if report.score_ppm is not None:
-        scores = f"{report.score_before_ppm / 1e6:.3f}, and now {report.score_ppm / 1e6:.3f}"
+        scores = f"{report.score_before_ppm / 1e6:.3f}, and now at {report.score_ppm / 1e6:.3f}"
         rows.append(("reputation", f"{report.observer} bought nothing, but has heard by gossip"))
-        rows.append(("", f"of {report.seller}'s work: its score was {scores}"))
+        rows.append(("", f"of this work: it scored {report.seller} at {scores}"))
     if report.later_seller:
         heard = f"{report.later_buyer} has heard of the lie by gossip. Its own command goes to"
         rows.append(("next auction", f"{heard} {report.later_seller}, since {report.later_reason}"))

@@ -15,7 +15,7 @@ from crdt import facts
 from devnet import invariants
 from devnet.byzantine import costs
 from devnet.byzantine.costs import Cheat
-from devnet.command_report import CommandReport
+from devnet.command_report import CommandReport, render_report
 from devnet.history import History
 from devnet.invariants import Violation
 from devnet.phases import Latency, measure_phases
@@ -248,6 +248,27 @@ def _read_scores(history: History) -> dict[str, int]:
 
 def _name_all(keys: Iterable[bytes]) -> tuple[str, ...]:
     return tuple(sorted(compute_peer_id(key) for key in keys))
+
+
+def render_ending(summary: Summary, results: Mapping[str, bytes], is_brief: bool) -> list[str]:
+    """The last lines of a run. The command comes after the tasks, so that it stays on the screen.
+
+    A failed run is never brief, and ends with its verdict.
+    """
+    command = render_report(summary.command) if summary.command else []
+    if not summary.ok:
+        return ["", *command, "", *render_summary(summary, results)]
+    if not is_brief:
+        return ["", *render_summary(summary, results), "", *command]
+    seconds = summary.seconds.job
+    return [
+        "",
+        f"tasks         {summary.settled} auctioned, verified and paid in {seconds:.1f} s",
+        f"ledgers       equal on all {summary.nodes} nodes, and the credits are conserved",
+        "all is well; --details shows more",
+        "",
+        *command,
+    ]
 
 
 def render_summary(summary: Summary, results: Mapping[str, bytes]) -> list[str]:

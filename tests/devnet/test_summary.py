@@ -10,7 +10,15 @@ from crdt import facts
 from devnet import roles
 from devnet.command_report import CommandReport
 from devnet.phases import compute_percentile, measure_phases
-from devnet.summary import Observed, Restarted, Seconds, Summary, render_summary, summarise
+from devnet.summary import (
+    Observed,
+    Restarted,
+    Seconds,
+    Summary,
+    render_ending,
+    render_summary,
+    summarise,
+)
 from identity.keys import compute_peer_id
 from node import file_stats
 from tests.devnet.stories import Once, bend, get_liar, record, tell
@@ -141,6 +149,17 @@ def test_the_text_says_what_happened_in_80_columns():
     bad = render_summary(summarise(observe(liars=set())), {})
     assert "HONEST" in "\n".join(bad)
     assert bad[-1] == "FAILED"
+
+
+def test_a_run_ends_with_its_command_or_with_its_failure():
+    command = CommandReport(buyer="node-1", seller="node-2", paid=17, position=7, ledgers=4)
+    good, bad = (summarise(observe(command=command, faults=x)) for x in ([], ["a node has hung"]))
+    brief, whole = (render_ending(good, {"a.py": TRUTH}, x) for x in (True, False))
+    assert [line.split()[0] for line in brief if line][:4] == ["tasks", "ledgers", "all", "command"]
+    assert brief[-2:] == whole[-2:]
+    assert "17 credits" in brief[-2]
+    assert "a.py" in "".join(whole)
+    assert render_ending(bad, {}, is_brief=True)[-2:] == ["violation     a node has hung", "FAILED"]
 
 
 def test_phases_add_up_to_what_the_records_say():
