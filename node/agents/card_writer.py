@@ -74,6 +74,7 @@ class CardWriter:
         me = self._node.key.public
         if any(fact.agent == me for fact in executed.find(Offered)):
             self._checked_ms = 0
+            self._node.logs.hurry()  # buyers see the offer now, and need its seller's name
         self._renew_if_due(executed.committee)
 
     def on_transferred(self, transferred: Transferred) -> None:

@@ -201,6 +201,10 @@ class Logs:
         """
         self._outbox.put(items)
 
+    def hurry(self) -> None:
+        """Write the queued items now, and not at the next tick, if that cannot fork the log."""
+        self._write_requested.set()
+
     async def write(self, item: Item) -> int:
         """Write one item to this node's log, and return its entry's position once it is on disk.
 

@@ -67,3 +67,13 @@ def test_of_cards_that_wait_the_newest_is_written():
     for card in cards:
         outbox.put([card])
     assert [each.data for each in outbox.take()] == [encode_item(cards[-1])]
+
+
+def test_what_a_node_has_to_say_goes_out_with_its_own_offer():
+    node, hurried = make_node(Outbox()), []
+    node.logs.hurry = lambda: hurried.append(True)
+    for agent, expected in ((bytes(32), []), (KEY.public, [True])):
+        facts = [SimpleNamespace(agent=agent)]
+        batch = SimpleNamespace(committee=b"main", find=lambda _, facts=facts: facts)
+        CardWriter(node, {}).on_executed(batch)
+        assert hurried == expected

@@ -142,7 +142,7 @@ class Packer:
         project = self._job.open_project(scope.root)
         self._await_early_upload()
         if early_to is not None:
-            on_start = partial(self._note_early_seller, project.history, early_to.peer)
+            on_start = partial(self._note_early_seller, project.history, early_to)
             self._early = EarlyUpload(early_to.seller, scope.root, on_start)
         shipment = pack(
             project,
@@ -160,9 +160,11 @@ class Packer:
             self._display.print_status(line)
         return shipment
 
-    def _note_early_seller(self, history: History, peer: str) -> None:
-        """So `--forget` reaches it, even if the job ends before its order."""
-        self._has_new_seller |= note_sellers(history, [peer])
+    def _note_early_seller(self, history: History, candidate: Candidate) -> None:
+        """So the user and `--forget` know of it, even if the job ends before its order."""
+        if note_sellers(history, [candidate.peer]):
+            self._has_new_seller = True
+            self._display.print_status(f"the first files are leaving for {candidate.seller.name}")
 
     def _await_early_upload(self) -> None:
         if self._early is not None:
