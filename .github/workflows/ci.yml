@@ -15,13 +15,14 @@ concurrency:
 
 jobs:
   checks:
-    name: Python ${{ matrix.python }}
+    name: Python ${{ matrix.python }}, ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
         python: ["3.11", "3.14"]
+        part: [short, networks, rest]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -33,7 +34,7 @@ jobs:
       - run: sudo REQUIRE_ALL=1 .ci/programs
       - name: Permit the user namespaces that containers need
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: REQUIRE_CONTAINERS=1 .ci/run
+      - run: REQUIRE_CONTAINERS=1 .ci/run ${{ matrix.part }}
 
   macos:
     name: macOS, a node that buys, shares a model and keeps notes

@@ -124,7 +124,7 @@ def give_agents_a_memory(ann, bob):
 @pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
 def test_two_commands_each_then_the_three_tutorials():
     namespaces.require()
-    _, up, *_ = list_shown(ROOT / "docs" / "pool.md")
+    _, up, *_ = list_shown(ROOT / "docs" / "quickstart.md")
     (install,) = re.findall(
         r"`(uv pip install .*?)`", (ROOT / "docs/reference/installing.md").read_text()
     )

@@ -53,6 +53,7 @@ def test_two_owners_paste_the_lines_and_run_the_readmes_program():
     readme = (ROOT / "README.md").read_text()
     assert all(line.strip() in readme for line in (from_clone, client))
     program = next(x for x in list_shown(ROOT / "README.md") if "Executor()" in x)
+    program += "\nprint(pool.checks)"
     with ExitStack() as stack:
         folder = Path(stack.enter_context(TemporaryDirectory()))
         folder.chmod(0o755)
@@ -92,7 +93,7 @@ def test_two_owners_paste_the_lines_and_run_the_readmes_program():
         bob.run_until(f"{join} --share", "tasks arrive")
         assert "restart it" in paste(ann, from_clone, folder / "clone")
         for owner in (ann, bob):
-            assert re.match(r"20540 \{'own': \d+, 'spot_by_buyer'", owner.type(program))
+            assert re.match(r"20540\n\{'own': \d+, 'spot_by_buyer'", owner.type(program))
             assert "libp2p" not in paste(owner, "uv pip freeze", owner.home)
         (ann.home / "study").mkdir()
         os.chown(ann.home / "study", ann.user, ann.user)

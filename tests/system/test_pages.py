@@ -139,7 +139,8 @@ def follow(page, town, tmp_path):
 
 @needs_landlock
 def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
-    up, join, write, analyse = list_run(ROOT / "docs" / "pool.md")
+    up, join, *_ = list_run(ROOT / "docs" / "quickstart.md")
+    write, analyse = list_run(ROOT / "docs" / "pool.md")
     *begin, squares, serve, token, chat = list_run(ROOT / "README.md")
     assert begin == [up, join, "econode exec -- python3 train.py"]  # see test_readme_lines.py
 
@@ -158,8 +159,8 @@ def test_two_owners_follow_the_first_tutorial_and_the_readme(tmp_path):
         desk.type(write)
         desk.type(analyse)
         assert "{'spot_by_buyer': 40}" in desk.out
-        desk.type(squares)
-        assert desk.out.startswith("20540 {'own': ")
+        desk.type(f"{squares}\nprint(pool.checks)")
+        assert desk.out.startswith("20540\n{'own': ")
         desk.type(token)
         told = re.findall("(OPENAI_[A-Z_]+)=(.*)", desk.out)
         desk.type(chat.replace("import openai", f"import openai, os\nos.environ.update({told!r})"))

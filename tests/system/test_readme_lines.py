@@ -164,7 +164,7 @@ def test_two_people_paste_all_further_lines(folder, stack):
         return anns.paste("python ~/shown.py")
 
     anns.paste(activate.rpartition("&& ")[2])
-    assert "20540 {'own': " in run_program(squares)
+    assert re.search(r"20540\s+{'own': ", run_program(f"{squares}\nprint(pool.checks)"))
     with namespaces.inside(machines.names[1]):
         model = stack.enter_context(serving(port=8080))
     bobs.send(f"{serve}\n")

@@ -15,7 +15,6 @@ from tests.features.exec.test_on_nodes import User
 from tests.system.network import ROOT
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
 NAMES = "buyer", "one", "two", "liar"
 LIE = "echo sum $((41 + ${LIAR:-0})) | tee sum.txt"
 
@@ -76,6 +75,7 @@ def test_a_timing_is_named_and_a_random_result_is_held(user):
     assert not (user.folder / "r.txt").exists()
 
 
+@pytest.mark.full
 def test_a_sellers_score_is_explained_as_it_is_shown(user):
     seller = user.lab.peer_ids["two"]
     user.sh("true", *user.name("two"))
@@ -88,6 +88,7 @@ def test_a_sellers_score_is_explained_as_it_is_shown(user):
     wait_until(is_derived, "the same score", 40)
 
 
+@pytest.mark.full
 def test_two_versions_are_held_until_one_is_named(user):
     summary, check, text = user.check(LIE, *user.name("one", "liar"), code=125)
     assert (check["verdict"], check["blamed"]) == ("differ", [])
@@ -103,6 +104,7 @@ def test_two_versions_are_held_until_one_is_named(user):
     assert (user.folder / "sum.txt").read_text() == "sum 41\n"
 
 
+@pytest.mark.full
 def test_another_program_excuses_a_lost_vote(user):
     script = '[ "$LIAR" ] && echo 42 | sed s/x// || echo 41 | tr x y'
     _, check, text = user.check(script, *user.name("liar"))
@@ -110,6 +112,7 @@ def test_another_program_excuses_a_lost_vote(user):
     assert "the versions of the programs differ" in text
 
 
+@pytest.mark.full
 def test_a_token_blames_nobody_and_never_uses_this_machine(user):
     token = user.lab.type("buyer", "token", "new", "agent", "--may", "trade", "--spend", "500")
     user.variables["ECONODE_TOKEN"] = token["secret"]
@@ -119,6 +122,7 @@ def test_a_token_blames_nobody_and_never_uses_this_machine(user):
     assert "never checks for a token" in text
 
 
+@pytest.mark.full
 async def test_an_agent_blames_nobody_and_stays_with_the_owners_partners(user):
     def connect(*sellers):
         named = (word for x in sellers for word in ("--partner", user.lab.peer_ids[x]))
@@ -146,6 +150,7 @@ def test_a_liar_is_outvoted_and_blamed(user):
     assert '"suspect": true' not in json.dumps(records)
 
 
+@pytest.mark.full
 def test_this_machine_checks_only_after_a_yes_and_inside_walls(user, tmp_path):
     (secret := tmp_path / "secret").touch()
     script = f"! test -e {secret} && python3 -c 'print(6 * 7)' | tee -a log.txt && cat"
@@ -170,6 +175,7 @@ def test_a_sweep_checks_a_sample_and_every_result_of_a_liar(user):
     assert written == {f"{x} {x}\n" for x in (*range(40), 50, 51, 52)}
 
 
+@pytest.mark.full
 def test_a_budget_and_held_results_bound_a_check(user):
     honest = user.name("one", "two")
     summary, check, text = user.check("sleep 600", *honest, "--budget", "1", code=125)
@@ -178,6 +184,7 @@ def test_a_budget_and_held_results_bound_a_check(user):
     assert "held results" in user.sh("true", "--check", *honest, code=125)[1]
 
 
+@pytest.mark.full
 def test_python_verifies(user):
     program = (
         "from econode import commands\n"

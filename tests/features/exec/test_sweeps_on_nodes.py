@@ -13,7 +13,6 @@ from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.exec.test_on_nodes import User
 from tests.waiting import wait_until
 
-pytestmark = pytest.mark.full
 NAMES = "buyer", "one", "two"
 
 
@@ -83,6 +82,7 @@ def test_inputs_move_to_the_free_seller_and_each_is_delivered_once(night, user, 
     assert "10 of 10 done" in user.type("job", "fetch", "--all")[1]
 
 
+@pytest.mark.full
 def test_limits_end_inputs_and_one_lost_folder_stops_no_other_fetch(user, tmp_path):
     lost = user.sh("touch lost.txt; exit 3", "--detach")[0].strip()
     shutil.rmtree(user.folder)
@@ -99,6 +99,7 @@ def test_limits_end_inputs_and_one_lost_folder_stops_no_other_fetch(user, tmp_pa
     assert show(user, poor, "failed", "paid", "unfetched") == [6, 2, False]
 
 
+@pytest.mark.full
 def test_an_attended_sweep_leaves_a_busy_seller_and_takes_in_a_late_one(night, user, gates):
     ids = night.lab.peer_ids
     user.sh("true", "--on", ids["two"])
@@ -129,6 +130,7 @@ def avoid(night):
         night.lab.type("buyer", "peers", "--unavoid", peer)
 
 
+@pytest.mark.full
 def test_a_sweep_under_way_deals_nothing_more_to_an_avoided_seller(night, user, gates, avoid):
     ids = night.lab.peer_ids
     (user.folder / "inputs").write_text("\n".join(f"v{number}" for number in range(10)))
@@ -143,6 +145,7 @@ def test_a_sweep_under_way_deals_nothing_more_to_an_avoided_seller(night, user, 
     assert {bid["peer_id"] for bid in award["bids"] if bid["won"]} == {ids["one"], ids["two"]}
 
 
+@pytest.mark.full
 def test_a_waiting_job_leaves_an_avoided_seller(night, user, blockers, avoid):
     job = start(user, "true")
     first = show(user, job, "command")[0]["seller"]
@@ -160,6 +163,7 @@ def test_a_waiting_job_leaves_an_avoided_seller(night, user, blockers, avoid):
     user.type("job", "fetch", job)
 
 
+@pytest.mark.full
 def test_the_time_limit_of_an_attended_sweep_holds_on_every_machine(user):
     words = "--each", "-", "--time", "1s", "--cores", "2"
     out, text = user.sh("echo x; sleep 600", *words, given=b"1\n2\n3", code=1)
@@ -176,6 +180,7 @@ def test_retry_repeats_an_input_after_a_sellers_crash(night, user, gates):
     assert user.type("job", "logs", job)[0] == "start c\n" * 2
 
 
+@pytest.mark.full
 def test_the_largest_sweep_is_queued_and_cancelled(night, user):
     refusal = user.sh("true", "--each", "-", "--detach", given=b"x\n" * 10_001, code=125)[1]
     assert "at most 10,000 inputs" in refusal
@@ -212,6 +217,7 @@ def blockers(night, user):
     assert [x["state"] for x in states] == ["cancelled"] * 2
 
 
+@pytest.mark.full
 def test_a_waiting_job_moves_to_an_idle_seller_under_its_tokens_limit(night, user, gates, blockers):
     (user.folder / "in.csv").write_text("sent")
     with night.lab.connect("buyer") as node:
@@ -254,6 +260,7 @@ def test_a_held_file_pauses_a_chain_across_sellers_until_it_is_accepted(night, u
     assert (user.folder / "c.csv").read_text().split() == ["2", "1", "2"]
 
 
+@pytest.mark.full
 def test_a_follower_is_fetched_while_its_predecessors_seller_is_off(night, user):
     ids = night.lab.peer_ids
     first = start(user, "echo 1 >a.csv", "--on", ids["two"])
@@ -268,6 +275,7 @@ def test_a_follower_is_fetched_while_its_predecessors_seller_is_off(night, user)
     assert [(user.folder / name).read_text() for name in ("a.csv", "b.csv")] == ["1\n"] * 2
 
 
+@pytest.mark.full
 def test_a_conflict_pauses_a_chain_at_one_seller_and_a_fetch_merges_the_lines(night, user):
     on = "--on", night.lab.peer_ids["one"]
     (user.folder / "all.log").touch()
@@ -297,6 +305,7 @@ def test_an_input_that_clashes_is_listed_as_failed_and_its_resume_frees_the_foll
     assert (user.folder / "sorted.txt").read_text() == "a\nb\n"
 
 
+@pytest.mark.full
 def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night, user, gates):
     first = start(user, f"set -- first; sh -c '{SCRIPT}' first; exit 3")
     second = start(user, "true", "--after", first)
@@ -310,12 +319,17 @@ def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night,
     night.lab.type("buyer", "job", "cancel", second)
 
 
+@pytest.mark.full
 def test_collected_results_come_while_their_seller_is_off(night, user):
     script = "echo log $0; seq -f $0%g 99999 >$0.txt"  # equal files would be stored once
     job = detach(user, script, "ab", "--on", night.lab.peer_ids["two"])
     user.type("job", "wait", job)
     depot = night.lab.folder / "buyer/commands"
-    wait_until(lambda: sum(x.stat().st_size for x in depot.glob("depot*")) > 1_370_000, "them", 60)
+
+    def count_bytes():
+        return sum(x.stat().st_size for x in (*depot.glob("depot*"), *depot.glob("depot*/*")))
+
+    wait_until(lambda: count_bytes() > 1_370_000, "them", 60)
     wait_until(lambda: user.type("job", "logs", job)[0].count("log") == 2, "the logs", 60)
     night.switch_off("two")
     try:
@@ -326,6 +340,7 @@ def test_collected_results_come_while_their_seller_is_off(night, user):
         night.lab.wait_trading("two")
 
 
+@pytest.mark.full
 def test_an_attended_sweep_outlasts_its_node_and_leaves_a_dead_seller(night, user, gates):
     user.sh("true", "--on", night.lab.peer_ids["two"])
     (user.folder / "inputs").write_text("\n".join(f"e{number}" for number in range(8)))
