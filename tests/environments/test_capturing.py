@@ -64,7 +64,7 @@ def test_what_the_index_lacks_is_carried_and_an_outside_folder_is_named(buyer, t
     buyer.install_editable("outer", tmp_path)
     assert list_names(buyer.capture()) == ["tool"]
     assert list(buyer.carried) == ["private", "special"]
-    reason = "outside the folder; --include sends it"
+    reason = "outside the folder; `econode exec --include` sends it"
     assert buyer.warnings == [f"left out of the environment: outer in {tmp_path} ({reason})"]
     included = buyer.capture(sent_folders=[str(buyer.folder), str(tmp_path)])
     assert decode_description(included).files["outer.pth"] == str(tmp_path)
