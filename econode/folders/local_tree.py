@@ -83,6 +83,10 @@ class LocalTree:
     def is_behind_link(self, path: bytes) -> bool:
         return any(os.path.islink(self.locate(parent)) for parent in list_parents(path))
 
+    def is_below_file(self, path: bytes) -> bool:
+        nearest = next(filter(self.exists, list_parents(path)), None)
+        return nearest is not None and not os.path.isdir(self.locate(nearest))
+
     def read(self, path: bytes) -> Entry | None:
         """What is at a path; None if it cannot be read. There is nothing behind a link."""
         if not self.exists(path) or self.is_behind_link(path):

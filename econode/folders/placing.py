@@ -189,6 +189,8 @@ class Placer:
                 self._report.refused[path] = "a folder above it is a link here"
             elif step.entry.kind is Kind.DELETED and not self._tree.exists(path):
                 self.placed[path] = b""
+            elif self._tree.is_below_file(path):
+                self._report.refused[path] = "a folder above it is a file here"
             elif self._clear(step.entry):
                 self._write(step)
                 self.placed[path] = fingerprint(step.entry)

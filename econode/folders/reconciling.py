@@ -22,6 +22,8 @@ class Home:
 
     entries: Entries
     withheld: Fingerprints
+    removed: Set[bytes] = frozenset()
+    """The paths that had to stay at the last step, and that the user has deleted since."""
 
 
 @dataclass(frozen=True)
@@ -59,6 +61,7 @@ def reconcile(home: Home, changes: Entries, common: Common) -> Reconciliation:
     """`changes` are the workspace's own, against what it was given."""
     edits = {x.path: x for x in home.entries.values() if _is_edit(x, changes, common)}
     gone = common.list_paths() - home.entries.keys() - home.withheld.keys()
+    gone |= {path for path in home.removed if fingerprint(changes.get(path))}
     edits |= {path: Entry(path, Kind.DELETED) for path in gone}
     for path in common.pending - home.withheld.keys():
         edits[path] = home.entries.get(path) or Entry(path, Kind.DELETED)

@@ -182,7 +182,8 @@ class WorkspaceFiles:
                 self._history.read(name_unexecutable_topic(self._job)),
                 notes.pending - notes.git.keys(),
             )
-            home = Home(scan.entries, self._read_withheld(scan, common))
+            removed = {x for x in notes.withheld_stamps if not self._exists(x)}
+            home = Home(scan.entries, self._read_withheld(scan, common), removed)
         if baseline.is_delivered:
             detail = f"the workspace {self._job} has ended: it was closed, or idle for too long"
             raise WorkspaceEnded("not-found", detail)
@@ -212,6 +213,9 @@ class WorkspaceFiles:
             now,
             not notes.has_begun,
         )
+
+    def _exists(self, path: bytes) -> bool:
+        return os.path.lexists(os.path.join(self.project.prefix, path))
 
     def _read_withheld(self, scan: Scan, common: Common) -> dict[bytes, bytes]:
         """The fingerprints of the shared paths that still exist here, but now stay."""

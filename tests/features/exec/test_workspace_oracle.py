@@ -7,6 +7,7 @@ import pytest
 
 from econode.errors import Error
 from econode.folders.reconciling import reconcile
+from econode.folders.undoing import undo
 from econode.gateways.mcp_workspaces import Lineage
 from tests.features.exec.trips import shell
 from tests.features.exec.workshop import Workshop
@@ -74,6 +75,26 @@ def test_an_edit_in_a_folder_that_stays_is_named_once(tmp_path, monkeypatch):
     way = Workshop(tmp_path, monkeypatch, "mkdir .ci; echo 1 >.ci/a.toml; touch .project-root")
     shell(way.folder, "echo 22 >.ci/a.toml")
     assert [way.step("true")[1] for _ in "12"] == ["staying here: .ci (it is hidden)", ""]
+
+
+def test_an_undo_names_what_a_file_in_its_folders_place_obstructs(tmp_path, monkeypatch):
+    script = "mkdir -p d/e; echo 1 | tee a.csv d/e/a.csv .project-root"
+    way = Workshop(tmp_path, monkeypatch, script, is_trusted=True)
+    way.step("echo 2 >a.csv; rm d/e/a.csv")
+    shell(way.folder, "rm -r d; echo mine >d")
+    report = undo(way.trip.project, way.trip.job.id)
+    assert report.refused == {b"d/e/a.csv": "a folder above it is a file here"}
+    assert [(way.folder / x).read_text() for x in ("a.csv", "d")] == ["1\n", "mine\n"]
+
+
+def test_deleting_a_file_that_stayed_also_deletes_the_workspaces_own(tmp_path, monkeypatch):
+    way = Workshop(
+        tmp_path, monkeypatch, """echo 'password = "tr0ub4dor3x"' >a.py; touch .project-root"""
+    )
+    way.step("echo 1 >a.py")
+    shell(way.folder, "rm a.py")
+    output, text = way.step("test -e a.py || echo gone")
+    assert (output, "changed on both sides: a.py" in text) == ("gone\n", True)
 
 
 def test_a_replacement_keeps_its_options_and_what_is_left_of_the_budget():
