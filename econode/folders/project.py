@@ -32,8 +32,8 @@ _SETTLED_NS = 50_000_000
 _SECOND_NS = 1_000_000_000
 
 _INDEX_FORMAT = 3
-OnChunk = Callable[[bytes, bytes], None]
-"""Gets a chunk's key and its content."""
+OnChunk = Callable[[bytes, bytes], bool]
+"""Gets a chunk's key and its content, and returns whether it has taken the chunk."""
 
 
 class _Indexed(msgspec.Struct, array_like=True, gc=False):
@@ -153,7 +153,8 @@ class Project:
             entry = _make_entry(path, indexed.recipe, status)
             return entry, self.search_file(path, location, status)
         was_settled = is_settled(path, status, time.time_ns())
-        recipe = bytearray()
+        recipe, offset = bytearray(), 0
+        taken: dict[int, bytes] = {}
         descriptor = os.open(location, READ_FLAGS)
         try:
             pairs = iter(chunking.hash_file(descriptor, status.st_size))
@@ -167,10 +168,11 @@ class Project:
             for key, chunk in chain(first_pairs, pairs):
                 recipe += key
                 on_read(len(chunk))
-                if on_chunk is not None:
-                    on_chunk(key, chunk)
-            may_be_torn = on_chunk is not None and len(recipe) > manifest.KEY_BYTES
-            is_torn = may_be_torn and _has_changed(descriptor, status, bytes(recipe))
+                if on_chunk is not None and on_chunk(key, chunk):
+                    taken[offset] = key
+                offset += len(chunk)
+            may_be_torn = bool(taken) and len(recipe) > manifest.KEY_BYTES
+            is_torn = may_be_torn and _has_changed(descriptor, status, taken)
         finally:
             os.close(descriptor)
         if is_torn:  # no upload reads those chunks again, so none would notice the change
@@ -201,16 +203,14 @@ def may_be_in_use(status: os.stat_result) -> bool:
     return time.time_ns() - status.st_ctime_ns < _IN_USE_NS
 
 
-def _has_changed(descriptor: int, status: os.stat_result, recipe: bytes) -> bool:
+def _has_changed(descriptor: int, status: os.stat_result, keys: Mapping[int, bytes]) -> bool:
+    """`keys` are those of some chunks, by their offsets."""
     if make_stamp(os.fstat(descriptor)) != make_stamp(status):
         return True
-    offset = 0
-    for key in manifest.split_keys(recipe) if may_be_in_use(status) else ():
-        chunk = os.pread(descriptor, manifest.count_bytes(key), offset)
-        if manifest.make_key(chunk) != key:
-            return True
-        offset += len(chunk)
-    return False
+    return may_be_in_use(status) and any(
+        manifest.make_key(os.pread(descriptor, manifest.count_bytes(key), offset)) != key
+        for offset, key in keys.items()
+    )
 
 
 def _take_head(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, bytes]]:

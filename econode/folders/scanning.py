@@ -116,7 +116,8 @@ class ListedFile(NamedTuple):
 class Recipient(Protocol):
     """Takes the new files that may go, while the scan reads them."""
 
-    def add_chunk(self, key: bytes, chunk: bytes) -> None: ...
+    def add_chunk(self, key: bytes, chunk: bytes) -> bool:
+        """Returns whether the chunk was taken."""
 
     def end_file(self, entry: Entry | None) -> None:
         """Follows a file's chunks, or none. A file that is not in the project has no `entry`."""

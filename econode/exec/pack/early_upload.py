@@ -50,13 +50,14 @@ class EarlyUpload:
         """Of the present file: whether any chunk has come, and whether any was left out."""
         self._is_abandoned = False
 
-    def add_chunk(self, key: bytes, chunk: bytes) -> None:
+    def add_chunk(self, key: bytes, chunk: bytes) -> bool:
         self._has_chunks = True
         if self._batch.size >= BATCH_BYTES and not self._hand_over():
             self._has_gap = True
-            return
+            return False
         self._batch.chunks[key] = chunk
         self._batch.size += len(chunk) + _BYTES_PER_ITEM
+        return True
 
     def end_file(self, entry: Entry | None) -> None:
         is_whole = self._has_chunks and not self._has_gap

@@ -160,7 +160,7 @@ def run_at_first_chunk(monkeypatch, change):
     def change_and_add(*arguments):
         if changes:
             changes.pop()()
-        add_chunk(*arguments)
+        return add_chunk(*arguments)
 
     monkeypatch.setattr(early_upload.EarlyUpload, "add_chunk", change_and_add)
 
