@@ -31,7 +31,7 @@ ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 BYTES_PER_ENTRY = 4_096
 _TO_LIST = stat.S_IRUSR | stat.S_IXUSR
 _NAME_CODEC = sys.getfilesystemencoding(), sys.getfilesystemencodeerrors()
-"""What `os.fsencode` uses, whose call would cost each file a tenth of its time."""
+"""The encoding of file names. Calling `os.fsencode` for each name would slow a walk by a tenth."""
 _SETTLED_NS = 2_000_000_000
 """A file that has changed within this time could change again and keep its stamp."""
 

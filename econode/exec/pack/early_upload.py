@@ -22,7 +22,7 @@ from econode.problem import Problem
 _WAITING_BATCHES_MAX = 4
 _QUESTIONS_AT_ONCE = 4
 _BYTES_PER_ITEM = 128
-"""What a key or an entry adds to a batch's size. It also limits their number."""
+"""The overhead counted for each key and file, so that tiny files also fill a batch."""
 _RECIPE_BYTES_MAX = 64 << 10
 
 

@@ -1,7 +1,6 @@
 """A pair of release 0.6.0 upgrades one node at a time, goes back, and loses no work."""
 
 import os
-from contextlib import closing
 
 import pytest
 
@@ -9,7 +8,7 @@ from devnet.bench.jobs.gates import SCRIPT, Gates
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.containers.images import make_system, pack_tree, write_layout
 from tests.features.exec.test_sweep_upgrades_on_nodes import find_job, sweep
-from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, Pair
+from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, open_old_pair
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
@@ -17,10 +16,8 @@ pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 
 @pytest.fixture
 def pair(tmp_path):
-    with closing(Pair(tmp_path, "a7d4f2bd")) as pair:
-        pair.pair()
+    with open_old_pair(tmp_path, "a7d4f2bd") as pair:
         yield pair
-        assert pair.count_burned() == 0
 
 
 def test_the_releases_send_large_folders_both_ways_and_use_their_stores(pair):

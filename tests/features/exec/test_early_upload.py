@@ -85,7 +85,7 @@ class Partner:
         return checkout
 
     def prepare(self, recipe):
-        """What a command would find."""
+        """Prepare the checkout as an order does, and return its files."""
         self.space.end_layout()
         checkout = self.space.take_checkout(self.root)
         checkout.discard_if_changed()

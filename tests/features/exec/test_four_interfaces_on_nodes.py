@@ -199,7 +199,9 @@ async def test_an_agent_chains_sweeps_within_its_folder(user):
         assert [x.partition(",")[0] for x in done["failed_inputs"]] == ["7 (exit code 7"]
         for each in (".env", "../x.txt", "up/x.txt", "u?/*.txt", "/etc/*", "~/*", ["/etc/passwd"]):
             refusal = await call(agent, "run_command", command="echo {}", each=each)
-            assert re.search("stays here|outside the project|that go to partners", refusal), each
+            is_list = isinstance(each, list)
+            cause = "outside the project's folder" if is_list else "among those that go to partners"
+            assert cause in refusal, each
             assert "hush" not in refusal
         refusal = await call(agent, "run_command", command="true", after=foreign)
         assert "not started in the folder" in refusal

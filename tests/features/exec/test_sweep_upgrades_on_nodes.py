@@ -2,13 +2,12 @@
 
 import os
 import re
-from contextlib import closing
 
 import pytest
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, Pair
+from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, open_old_pair
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
@@ -16,10 +15,8 @@ pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 
 @pytest.fixture
 def pair(tmp_path):
-    with closing(Pair(tmp_path, "b35c80f9")) as pair:
-        pair.pair()
+    with open_old_pair(tmp_path, "b35c80f9") as pair:
         yield pair
-        assert pair.count_burned() == 0
 
 
 def sweep(pair, buyer, names, script, *options, code=0):

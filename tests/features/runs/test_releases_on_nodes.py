@@ -4,7 +4,7 @@ import os
 import re
 import subprocess
 import sys
-from contextlib import closing
+from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
@@ -81,6 +81,15 @@ class Pair(Lab):
 
     def read(self, name, path):
         return (self.projects[name] / path).read_text()
+
+
+@contextmanager
+def open_old_pair(folder, commit):
+    """A running pair of the release at `commit`. Nobody may be fined in it."""
+    with closing(Pair(folder, commit)) as pair:
+        pair.pair()
+        yield pair
+        assert pair.count_burned() == 0
 
 
 @pytest.fixture(scope="module")
