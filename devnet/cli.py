@@ -308,6 +308,7 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
 
     from devnet.chaos import orders
     from devnet.chaos.conductor import open_wires
+    from devnet.command_report import render_report
     from devnet.manifest import get_home
     from devnet.orchestrator import Devnet
     from devnet.selling import prepare_selling
@@ -326,13 +327,18 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
             home = get_home(folder, plan.nodes[0])
             reporter.tell(f"the dashboard, live: {home.find_dashboard()}")
         command = _run_first_command(network, obstacle)
-        network.run_job(wish.files, wish.restart)
-        network.wait_at_rest()
-        seen = network.observe()
+        try:
+            network.run_job(wish.files, wish.restart)
+            network.wait_at_rest()
+            seen = network.observe()
+            if not wish.holds:
+                seen.faults += network.stop()
+            network.examine_ledgers(seen)
+        except BaseException:  # no summary follows, and the command's failure may explain this one
+            reporter.close()
+            typer.echo("\n".join(render_report(command)), err=True)
+            raise
         seen.command = command
-        if not wish.holds:
-            seen.faults += network.stop()
-        network.examine_ledgers(seen)
         reporter.close()
         summary = summarise(seen)
         if summary.ok and not wish.keeps:

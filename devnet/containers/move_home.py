@@ -35,7 +35,7 @@ def move_home(old: Path, new: Path) -> str:
     if not new.exists():
         raise OSError(f"the copy of {retired} is missing; rename that folder to {old.name}")
     folders.remove(retired)
-    return f"moved the home to {new}, in this peer's own volume"
+    return f"moved the home to {new}"
 
 
 if __name__ == "__main__":

@@ -22,7 +22,7 @@ export function machinesPanel(store) {
 
 function machineTable({ machines, count }) {
   return [table("Machines", [
-    ["machine", (row) => [account(row.peer_id), " ", h("span", { class: "soft" }, RELATIONS[row.relation])]],
+    ["machine", (row) => [account(row.peer_id), "\u00a0", h("span", { class: "soft relation" }, RELATIONS[row.relation])]],
     ["state", describeState], ["load", describeLoad], ["processor", (row) => row.processor || null],
     ["memory", (row) => (row.memory_bytes ? `${(row.memory_bytes / GIB).toFixed(1)}\u00a0GiB` : null), true],
     ["GPUs", (row) => row.gpus || null, true],

@@ -32,7 +32,7 @@ START_S_MAX = 90
 NODES = ("node1", "node2", "node3", "node4")
 SHOWN = [
     line
-    for page in ("containers.md", "extras/guide.md")
+    for page in ("containers.md", "extras/guide.md", "reference/upgrading.md")
     for line in list_shown(ROOT / "docs" / page)
 ]
 INDEX = f"-e PIP_NO_INDEX=true -e PIP_FIND_LINKS=/wheels -e UV_OFFLINE=1 -v {WORK}/wheels:/wheels"
@@ -288,9 +288,9 @@ def test_the_walls_hold_inside_that_peer(partner, tmp_path):
     assert "no FUSE" not in printed
 
 
-def test_the_same_line_upgrades_a_peer_of_the_former_release(partner):
+def test_the_same_line_upgrades_a_peer_of_the_previous_release(partner):
     line = find_shown("docker run").replace("econode1-...", partner.found())
-    use_image("former")
+    use_image("0.6.0")
     shell(line)
     wait_printed("docker logs econode", "tasks arrive automatically")
     identity = shell("docker exec econode econode id")
@@ -392,6 +392,10 @@ class Compose:
         lines = [self.type(f"docker compose exec {node} econode id") for node in NODES]
         return [line.partition("@")[0] for line in lines]
 
+    def check_ledgers(self):
+        for node in NODES:
+            self.type(f"docker compose exec {node} econode ledger verify")
+
     def check_keys_are_apart(self):
         for node in NODES:
             found = self.type(f"docker compose exec {node} find / -name node.key 2>/dev/null", None)
@@ -441,9 +445,36 @@ def test_four_peers_of_compose_outlive_any_one():
     assert "this machine is not shared" in compose.type("docker compose logs node2")
 
 
-def test_a_volume_of_the_former_compose_file_keeps_working():
-    former = Compose(WORK / "former")
-    use_image("former")
+def test_compose_goes_back_to_the_previous_release_and_upgrades_again():
+    def count_systems():
+        lines = (f"docker compose exec {node} find /data -name systems-1" for node in NODES)
+        return sum(len(compose.type(line).splitlines()) for line in lines)
+
+    def check_works(compose):
+        compose.type(find_shown("compose up"))
+        assert compose.list_identities() == identities
+        compose.run_example()
+        compose.check_ledgers()
+
+    compose = Compose()
+    compose.type(find_shown("compose up"))
+    identities = compose.list_identities()
+    compose.run_example()
+    compose.type("docker compose exec -w /tmp/example node1 econode exec -y --system true")
+    assert count_systems() == 1
+
+    compose.type(f"{find_shown('compose stop')} && {find_shown('check_models')}")
+    use_image("0.6.0")
+    check_works(previous := Compose(WORK / "0.6.0"))
+    assert count_systems() == 0
+    assert "0.6.0" in previous.type("docker compose exec node4 econode --version")
+    use_image("new")
+    check_works(compose)
+
+
+def test_a_volume_of_the_former_compose_file_keeps_working_and_can_go_back():
+    former = Compose(WORK / "0.5.0")
+    use_image("0.5.0")
     former.type("docker compose up --build -d")
     wait_printed(f"{TASKS} && echo DONE", "DONE", **former.options)
     identities = former.list_identities()
@@ -456,4 +487,13 @@ def test_a_volume_of_the_former_compose_file_keeps_working():
     assert shell("docker run --rm -v peers_homes:/h --entrypoint ls econode /h") == "founded\n"
     compose.run_example()
     compose.type(TASKS)
-    compose.type("docker compose exec node1 econode ledger verify")
+    compose.check_ledgers()
+
+    compose.type(f"{find_shown('compose stop')} && {find_shown('/homes/')}")
+    for node in NODES:
+        assert not shell(f"docker run --rm -v peers_{node}:/h --entrypoint ls econode /h")
+    use_image("0.5.0")
+    former.type("docker compose up --build -d")
+    wait_printed(f"{TASKS} && echo DONE", "DONE", **former.options)
+    assert former.list_identities() == identities
+    former.check_ledgers()

@@ -144,6 +144,7 @@ def test_ctrl_c_in_the_middle_leaves_no_process(job, tmp_path):
         process.kill()
     assert process.returncode == 130, err
     assert b"Traceback" not in err
+    assert b"\ncommand  " in err, "the report of the command, which came before the tasks"
     assert out == b"" or json.loads(out)
     wait_until(lambda: not any(is_alive(child) for child in children), "no process is left", 5)
     assert not list(folder.glob("node-*/node.json"))

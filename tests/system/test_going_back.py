@@ -79,7 +79,9 @@ def remove_unknown_keys(node):
         path.write_text("".join(lines))
 
 
-@pytest.mark.parametrize("commit", ["58f1d4d9", "b35c80f9"], ids=["0.4.0", "0.5.0"])
+@pytest.mark.parametrize(
+    "commit", ["58f1d4d9", "b35c80f9", "a7d4f2bd"], ids=["0.4.0", "0.5.0", "0.6.0"]
+)
 def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tmp_path, commit):
     ann, bob = owners
     (project := tmp_path / "project").mkdir()
@@ -92,7 +94,7 @@ def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tm
     for place in ([], ["--on", bob.peer_id]):  # the first runs at home
         type_in(project, ann, "exec", *place, "--each", "*.txt", "--", "cat", "{}")
     stop(owners)
-    assert list(bob.home.path.glob("commands/*/*-packs/*"))  # which no earlier release reads
+    assert list(bob.home.path.glob("commands/*/*-packs/*"))  # which only releases since 0.6.0 read
     earlier = unpack_release(commit, tmp_path)
     for node in owners:
         node.root = earlier

@@ -13,6 +13,7 @@ from node.features.pooling.partners import score_history
 from node.features.pooling.partners.award_reasons import explain_call, explain_command
 from node.features.pooling.partners.schemas import Opinion
 from node.features.pooling.partners.score_history import POINTS_MAX, ScoreHistory, add_point
+from node.features.pooling.partners.service import order_by_name
 from node.features.pooling.partners.standings import describe_record, list_task_scores
 from node.problem import Problem
 from node.schemas.views import Score
@@ -30,6 +31,11 @@ def test_a_record_keeps_what_others_claim_apart():
         "1 wrong, 3 delivered for you; 4 failed, 2,000 delivered for 2 other buyers"
     )
     assert describe_record(None, [], False) == "no work known so far"
+
+
+def test_machines_are_listed_as_a_person_would_sort_them():
+    names = ["ann", "Bob", "node-2", "node-10", "~ann", None]
+    assert sorted(names[::-1], key=order_by_name) == names
 
 
 def test_a_founders_fading_score_is_no_record():

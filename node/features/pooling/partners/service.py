@@ -1,5 +1,6 @@
 """Lists the other owners' nodes, and says in plain words what each offers."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterable
 from typing import Literal
@@ -32,6 +33,11 @@ def describe_offers(capabilities: Iterable[str], models: Iterable[str] = ()) -> 
     return tuple(dict.fromkeys([*descriptions, *(f"model {name}" for name in sorted(models))]))
 
 
+def order_by_name(name: str | None) -> tuple[bool, str]:
+    """A key that puts node-2 before node-10, and machines without a name last."""
+    return not name, re.sub("[0-9]+", lambda digits: digits[0].zfill(20), (name or "").casefold())
+
+
 class Partners:
     def __init__(self, node: NodeContext) -> None:
         self._node = node
@@ -45,7 +51,7 @@ class Partners:
         return dict(models)
 
     def describe(self, limit: int = SHOWN_MAX) -> PartnerList:
-        """List up to `limit` partners: running ones first, and sellers before buyers."""
+        """List up to `limit` partners: running ones first, sellers before buyers, then by name."""
         node = self._node
         models = self.list_models()
         shelf = node.services[Shelf]
@@ -65,8 +71,8 @@ class Partners:
         def list_offers(key: bytes, models: Iterable[str]) -> tuple[str, ...]:
             return describe_offers((offer.name for offer in offered.get(key, ())), models)
 
-        def rank(key: bytes) -> tuple[bool, bool, bytes]:
-            return key not in online, not (key in models or offered.get(key)), key
+        def rank(key: bytes) -> tuple[bool, bool]:
+            return key not in online, not (key in models or offered.get(key))
 
         def describe_one(key: bytes) -> Partner:
             peer = compute_peer_id(key)
@@ -78,5 +84,8 @@ class Partners:
             return Partner(peer, names.get(peer), key in online, offers, is_blocked, link)
 
         names = node.services[Naming].list_shown()
-        partners = map(describe_one, sorted(known, key=rank)[:limit])
+        # A machine chooses its own name, so names must not decide who is left out.
+        shown = sorted(sorted(known), key=rank)[:limit]
+        shown.sort(key=lambda key: (rank(key), order_by_name(names.get(compute_peer_id(key)))))
+        partners = map(describe_one, shown)
         return PartnerList(tuple(partners), len(known), list_offers(node.key.public, shelf.own))
