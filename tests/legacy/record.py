@@ -15,17 +15,17 @@ Each line is a module followed by its names:
 """
 
 import ast
-import io
 import json
 import subprocess
 import sys
-import tarfile
 import tempfile
 import tomllib
 from collections import defaultdict
 from collections.abc import Iterator
 from itertools import chain
 from pathlib import Path
+
+from devnet.bench.compare import unpack
 
 FOLDER = Path(__file__).with_name("names")
 PACKAGES = ("econode", "identity", "crdt", "protocols", "node", "devnet")
@@ -165,13 +165,8 @@ def list_public(root: Path, shown: list[dict]) -> dict[str, list[str]]:
 
 def record(commit: str) -> None:
     """Write the record of a release. Only this function needs the repository's history."""
-    archive = subprocess.run(["git", "archive", commit], capture_output=True, check=True).stdout
-    with (
-        tempfile.TemporaryDirectory() as folder,
-        tarfile.open(fileobj=io.BytesIO(archive)) as files,
-    ):
-        root = Path(folder)
-        files.extractall(root, filter="data")
+    with tempfile.TemporaryDirectory() as folder:
+        unpack(commit, root := Path(folder))
         shown = subprocess.run(
             [sys.executable, "-c", ASK_THE_REFERENCE],
             cwd=root,

@@ -34,8 +34,8 @@ def test_a_record_keeps_what_others_claim_apart():
 
 
 def test_machines_are_listed_as_a_person_would_sort_them():
-    names = ["ann", "Bob", "node-2", "node-10", "~ann", None]
-    assert sorted(names[::-1], key=order_by_name) == names
+    names = [None, "~ann", "node-10", "node-2", "Bob", "ann"]
+    assert sorted(names, key=order_by_name) == ["ann", "Bob", "node-2", "node-10", "~ann", None]
 
 
 def test_a_founders_fading_score_is_no_record():
