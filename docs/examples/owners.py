@@ -23,6 +23,8 @@ import econode
 POLL_S = 0.1
 SEEN_S, ORDERED_S = 3, 60
 """How long to wait for offers that a partner has made, and for those that this program makes."""
+HOMES = list(filter(None, os.environ.get("DEVNET_HOMES", "").split(os.pathsep)))
+"""The other nodes of `econode devnet --run`."""
 
 _parser = argparse.ArgumentParser(allow_abbrev=False)
 _parser.add_argument(
@@ -44,13 +46,27 @@ def owners(count, offer, name):
             if OPTIONS.sell is not None:
                 _sell(offer, _choose_owners(count))
                 raise SystemExit(0)
-            homes = list(filter(None, os.environ.get("DEVNET_HOMES", "").split(os.pathsep)))
-            _start_sellers(stack, offer, count, homes[:count])
+            _start_sellers(stack, offer, count, HOMES[:count])
             names = [f"{name}-{number}" for number in range(count)]
-            _wait_for(node, names, ORDERED_S if homes else SEEN_S)
+            _wait_for(node, names, ORDERED_S if HOMES else SEEN_S)
             yield stack.enter_context(closing(_Buyer(node, names)))
     except econode.Error as error:
         raise SystemExit(str(error)) from None
+
+
+@contextmanager
+def rivals(count, offer, name):
+    """Yield the buyer's node once `count` nodes of a devnet sell `name`, and can check it."""
+    if len(HOMES) < count:
+        raise SystemExit(f'this needs {count} owners: econode devnet --nodes {count + 1} --run "…"')
+    with econode.connect() as node, ExitStack() as stack:
+        _start_sellers(stack, offer, count, HOMES[:count])
+        deadline = time.monotonic() + ORDERED_S
+        while count_sellers(node, name) < count:
+            if time.monotonic() > deadline:
+                raise SystemExit(f"the owners' offers were not ordered within {ORDERED_S} s")
+            time.sleep(POLL_S)
+        yield node
 
 
 class _Buyer:

@@ -7,7 +7,7 @@ that differs is taken for a lie.
 import json
 
 import optuna
-from owners import owners
+from owners import rivals
 from sklearn.datasets import load_digits
 from sklearn.svm import SVC
 
@@ -35,7 +35,7 @@ def offer(owner):
 def main():
     optuna.logging.set_verbosity(optuna.logging.WARNING)
     study = optuna.create_study(sampler=optuna.samplers.TPESampler(seed=0, n_startup_trials=6))
-    with owners(3, offer), econode.connect() as node:
+    with rivals(3, offer, "count-mistakes") as node:
         for _ in range(ROUNDS):
             trials = [study.ask(SPACE) for _ in range(AT_ONCE)]
             inputs = [json.dumps(trial.params) for trial in trials]
