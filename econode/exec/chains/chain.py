@@ -127,7 +127,7 @@ class PlannedChain:
         link.display.print_status(line)
         if (job := link.call(routes.SHOW, prefix=link.job)).chain == "paused":
             link.display.print_status(f"it is paused: {job.waits}")
-        return not needs_node
+        return not needs_node and plan.source is None
 
 
 def _check_followable(job: JobShown) -> None:

@@ -102,7 +102,7 @@ class SystemBundle:
             from econode.exec.pack.system_offer import name_few
 
             self._display.print_status_once(
-                f"newly installed, and not sent to {use.name}: "
+                f"new since your last yes, and not sent to {use.name}: "
                 + name_few(new)
                 + ". `econode exec --system` agrees"
             )

@@ -15,6 +15,7 @@ import msgspec
 
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
+from econode.exec.link import Link
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.run.standard_input import forward_input
@@ -72,9 +73,11 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
             raise
         remedy = f"if it had begun, its files may still come: econode job fetch {job.short_id}"
         raise problem.reword(remedy=remedy) from None
+    except BrokenPipeError:  # by `| head`, the user ends the command
+        _explain_early_end(job.link, "its output was closed, which")
+        raise
     except OSError as error:
-        if not isinstance(error, BrokenPipeError):  # by `| head`, the user ends the command
-            job.report_abandoned(str(error))
+        job.report_abandoned(str(error))
         raise
     finally:
         forwarder.is_over.set()
@@ -83,6 +86,12 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
     display.note_state(outcome.exit_code)
     note_begun()
     return Ending(outcome, bytes(tail), bool(forwarder.interrupts), forwarder.problem)
+
+
+def _explain_early_end(link: Link, cause: str) -> None:
+    with suppress(OSError):  # standard error may be gone, too
+        fetch = f"econode job fetch {shorten(link.job)}"
+        link.display.print_status(f"{cause} ends the command; to get its files: {fetch}")
 
 
 class _InputForwarder:
@@ -148,8 +157,6 @@ def _attend_terminal(
         try:
             TerminalSession(stream, link.display).run()
         except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
-            with suppress(OSError):
-                fetch = f"econode job fetch {shorten(link.job)}"
-                link.display.print_status(f"that ends the command; to get its files: {fetch}")
+            _explain_early_end(link, "that")
             raise
     return outcome.result()

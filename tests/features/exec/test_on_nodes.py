@@ -339,6 +339,16 @@ def test_the_pool_says_that_the_seller_runs_commands(lab):
     lab.wait("buyer", is_known, "see the seller's processor")
 
 
+def test_a_closed_pipe_ends_a_command_and_says_how_to_get_its_files(user):
+    process = user.begin("echo kept >kept.csv; yes begun")
+    process.stdout.close()
+    remedy = re.search(r"to get its files: econode (.*)", process.stderr.read().decode())
+    assert process.wait(60) == 128 + signal.SIGPIPE
+    user.wait_idle()
+    user.type(*remedy[1].split())
+    assert (user.folder / "kept.csv").read_text() == "kept\n"
+
+
 def test_a_command_waits_for_cores_and_a_killed_one_frees_them(user):
     first, second = user.begin(), user.start("exec", "--cores", "4", "true")
     assert any(b"waits for free cores" in line for line in second.stderr)

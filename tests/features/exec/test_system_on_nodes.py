@@ -171,7 +171,7 @@ def test_the_first_question_offers_the_system_and_a_new_installation_asks_again(
         (folder / "text").write_text(f"I am {name}")
     user.variables["PATH"] += f":{tmp_path}/ann/.nvm/versions/node/v20/bin"
     out, errors = user.exec("sh", "-c", "greet; command -v node", code=127)
-    assert (out, "newly installed, and not sent" in errors) == (GREETING, True)
+    assert (out, "new since your last yes, and not sent" in errors) == (GREETING, True)
     code, text = user.ask(["y"], "sh", "-c", "node; ls $0/*", tmp_path / "ann/.nvm/versions")
     assert "/node/v20 (" in text.partition("[y/N]")[0]
     assert (code, "I am node" in text, "other" in text) == (0, True, False)
