@@ -74,7 +74,7 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
         remedy = f"if it had begun, its files may still come: econode job fetch {job.short_id}"
         raise problem.reword(remedy=remedy) from None
     except BrokenPipeError:  # by `| head`, the user ends the command
-        _explain_early_end(job.link, "its output was closed, which")
+        _explain_early_end(job.link, "its output was closed, which ends the command")
         raise
     except OSError as error:
         job.report_abandoned(str(error))
@@ -88,10 +88,10 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
     return Ending(outcome, bytes(tail), bool(forwarder.interrupts), forwarder.problem)
 
 
-def _explain_early_end(link: Link, cause: str) -> None:
+def _explain_early_end(link: Link, reason: str) -> None:
     with suppress(OSError):  # standard error may be gone, too
         fetch = f"econode job fetch {shorten(link.job)}"
-        link.display.print_status(f"{cause} ends the command; to get its files: {fetch}")
+        link.display.print_status(f"{reason}; to get its files: {fetch}")
 
 
 class _InputForwarder:
@@ -157,6 +157,6 @@ def _attend_terminal(
         try:
             TerminalSession(stream, link.display).run()
         except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
-            _explain_early_end(link, "that")
+            _explain_early_end(link, "that ends the command")
             raise
     return outcome.result()

@@ -269,7 +269,9 @@ def test_a_follower_that_ends_without_its_inputs_has_failed(night, way):
 def test_a_large_table_replaces_another_at_one_seller(way):
     (way.folder / "names.txt").write_text("\n".join(map(str, range(6_000))))
     first, _ = way.submit(script("seq 10001 16000 >names.txt"), avoided="two")
-    sweep, _ = way.submit(Order(("sh", "-c", "echo {}; sleep 600"), "names.txt"), [first], "two")
+    sweep, text = way.submit(Order(("sh", "-c", "echo {}; sleep 600"), "names.txt"), [first], "two")
+    assert "must be on then, but only if that file is written again" in text
+    assert "may be off until then" in text
     way.user.type("job", "cancel", *way.blockers)
     way.blockers.clear()
     logs = "job", "logs", sweep, "--input", "1"
