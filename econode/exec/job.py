@@ -5,7 +5,6 @@ This module imports quickly, so that the responses travel while the rest of the 
 
 import os
 import secrets
-import shlex
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
@@ -28,6 +27,7 @@ from econode.schemas.jobs import (
     JobReport,
     JobShown,
 )
+from econode.text.command_names import name_command
 from econode.text.json_text import make_printable
 from econode.text.wording import flag
 
@@ -54,7 +54,7 @@ class OpenJob:
         self._total: int | None = None
         self._projects: dict[bytes, Project] = {}
         typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
-        name = make_printable(shlex.join(typed_argv))[:NAME_CHARS_MAX]
+        name = name_command(typed_argv, NAME_CHARS_MAX)
         self.auction = Auction(options, link, name)
         self.probes = Probes(link, options.on)
         self._attempt = secrets.token_hex(16)

@@ -7,7 +7,7 @@ from typing import Annotated, NamedTuple, TypeVar
 
 import msgspec
 
-from econode.images.unpacking import BadImage, Blob
+from econode.images.unpacking import BadImage, Blob, OtherPlatform
 
 _T = TypeVar("_T")
 Locate = Callable[[str], Blob | None]
@@ -99,7 +99,7 @@ def choose_image(locate: Locate, tag: str, machine: str) -> Chosen:
             platforms.add(f"{found.os[:20]} on {processor[:20]}")
     if not fitting:
         platform = next((x for x in _MACHINES if _MACHINES[x] == machine), machine or "amd64")
-        raise BadImage(
+        raise OtherPlatform(
             f"it is built for {', '.join(sorted(platforms)[:10]) or 'no known system'},"
             f" and not for Linux on {machine or 'any processor'}",
             f"build or pull it with --platform linux/{platform}",

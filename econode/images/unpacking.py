@@ -40,6 +40,10 @@ class BadImage(Exception):
         self.remedy = remedy
 
 
+class OtherPlatform(BadImage):
+    """The image is sound, but not built for the processor that was asked for."""
+
+
 class Budget:
     """Counts what is unpacked. `stored_bytes` is the size of the source, if that is known."""
 

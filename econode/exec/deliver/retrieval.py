@@ -54,13 +54,15 @@ def fetch_all(link: Link) -> int:
     while page.next is not None:
         page = link.call(LIST, cursor=page.next)
         jobs += page.jobs
+    has_cancelled = any(job.state == "cancelled" and job.run_state == "ended" for job in jobs)
     # A node that has just started does not know yet which of its jobs have ended.
     jobs = [job for job in jobs if job.unfetched or (job.detached and job.state == "running")]
     if foreign := [shorten(job.id) for job in jobs if job.foreign]:
         display.print_status(f"left to the tokens that began them: {join_few(foreign)}")
     jobs = [job for job in jobs if not job.foreign]
     if not (jobs or foreign):
-        display.print_status("no job has unfetched results")
+        hint = "; to fetch a cancelled job, give its id" if has_cancelled else ""
+        display.print_status("no detached job has unfetched results" + hint)
     exit_codes = set()
     for job in reversed(jobs):
         job = link.call(SHOW, prefix=job.id)

@@ -9,9 +9,10 @@ from dataclasses import replace
 
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
+from econode.exec.link import Seller
 from econode.images.cache import OpenImage, open_image
 from econode.images.sources import find_source
-from econode.images.unpacking import BadImage
+from econode.images.unpacking import BadImage, OtherPlatform
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 
@@ -37,21 +38,25 @@ class JobImage:
         self._cleanup.close()
 
     @contextmanager
-    def explain_errors(self) -> Iterator[None]:
+    def explain_errors(self, seller: Seller | None = None) -> Iterator[None]:
+        """Only a processor that does not fit is the `seller`'s problem: another seller may do."""
         lead = f"the image {self._options.image} cannot be used"
         try:
             yield
         except BadImage as error:
-            raise Problem("bad-image", f"{lead}: {error.detail}", remedy=error.remedy) from None
+            detail = f"{lead}: {error.detail}"
+            if seller is not None and isinstance(error, OtherPlatform):
+                raise seller.make_problem(detail, error.remedy) from None
+            raise Problem("bad-image", detail, remedy=error.remedy) from None
         except OSError as error:
             where = os.fsdecode(error.filename or "")
             raise Problem("bad-image", f"{lead}: {error.strerror}", where=where) from None
 
-    def open(self, machine: str) -> OpenImage:
+    def open(self, machine: str, seller: Seller | None = None) -> OpenImage:
         """The image for a processor; for any, if that is empty."""
         if machine not in self._opened:
             line = f"reading the image {self._options.image}, once"
-            with self.explain_errors():
+            with self.explain_errors(seller):
                 self._opened[machine] = open_image(
                     self.source, machine, self._cleanup, lambda: self._display.print_status(line)
                 )

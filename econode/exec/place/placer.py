@@ -151,12 +151,7 @@ class Placer:
     def _check_image(self, image: "JobImage", candidate: Candidate) -> None:
         """An image that must go whole and cannot fit is refused before it is read."""
         _raise(candidate.seller, vet_room(self._options, candidate.terms, image.source.least_bytes))
-        try:
-            image.open(candidate.target.machine)
-        except Problem as problem:
-            raise candidate.seller.make_problem(
-                problem.texts.detail, problem.texts.remedy
-            ) from None
+        image.open(candidate.target.machine, candidate.seller)
 
     def _may_come_with_tools(self, candidate: Candidate, program: str) -> bool:
         """An index of conda does not list its packages' programs, so any tool may have one."""

@@ -17,6 +17,8 @@ _TYPO_SIMILARITY = 0.75
 
 def explain_no_seller(problems: Sequence[Problem], program: str = "") -> Problem:
     """`problems` are the sellers'. A `program` is compared with this machine's files."""
+    if own := next((each for each in problems if each.type == "bad-image"), None):
+        return own  # no seller is the cause
     if problems:
         reasons = join("; ", (problem.texts.detail for problem in problems))
         remedies = [program and _guess_mistake(program), *(x.texts.remedy for x in problems)]

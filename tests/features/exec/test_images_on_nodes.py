@@ -8,7 +8,15 @@ from pathlib import Path
 import pytest
 
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.containers.images import make_layer, make_system, pack_tree, write_layout
+from tests.containers.images import (
+    ARCHITECTURE,
+    list_parts,
+    make_layer,
+    make_system,
+    pack_tree,
+    write_layout,
+    write_parts,
+)
 from tests.containers.systems import require_fuse
 from tests.features.exec.test_on_nodes import lab, user  # noqa: F401
 
@@ -66,6 +74,19 @@ def test_the_project_covers_only_its_own_path(user, programs, tmp_path, way):  #
         assert os.listdir(user.folder) == ["made.txt"]
     finally:
         shutil.rmtree(user.folder)
+
+
+@pytest.mark.parametrize("options", [(), ("--each", "a")])
+def test_only_an_images_processor_counts_against_a_seller(user, tmp_path, options):  # noqa: F811
+    def refuse(image):
+        return user.type("exec", "-y", "--detach", "--image", image, *options, "--", "ls", code=125)
+
+    layer, other_layer = make_layer(("f", b"1")), make_layer(("f", b"2"))
+    parts = list_parts([("a", ARCHITECTURE, [layer], {})], lambda _: other_layer)
+    errors = refuse(write_parts(tmp_path / "damaged", parts))[1]
+    assert ("is damaged" in errors, "no partner" in errors) == (True, False)
+    errors = refuse(write_layout(tmp_path / "foreign", layer, architecture="s390x"))[1]
+    assert ("is built for" in errors, "no partner" in errors) == (True, True)
 
 
 def test_what_a_run_deletes_in_the_images_cache_is_back_in_the_next(user, programs, tmp_path):  # noqa: F811

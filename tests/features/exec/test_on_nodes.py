@@ -112,11 +112,13 @@ def user(lab, tmp_path):
 def test_the_owner_sees_and_cancels_and_a_read_token_gets_no_command(lab, user):
     at_seller = "--home", str(lab.folder / "seller")
     first, second = (
-        user.sh("sleep 999 # hush", "--detach", "--cores", "4")[0].strip() for _ in range(2)
+        user.sh("sleep 999\n\t# hush", "--detach", "--cores", "4")[0].strip() for _ in range(2)
     )
     wait_until(lambda: user.read_job()["run_state"] == "queued", "the finer state", 60)
     for home in ((), at_seller):
         assert re.search(f"{second} .* queued .*hush.*\n +it waits", user.type("queue", *home)[0])
+    for words in (("queue", *at_seller), ("job", "show", second)):
+        assert r"sh -c 'sleep 999\n# hush'" in user.type(*words)[0]
     assert "1 command started, 1 waiting" in user.type("status", *at_seller)[0]
     for name in lab.names:
         with lab.connect(name) as node:
@@ -596,6 +598,10 @@ def test_a_tokens_jobs_caches_and_partners_are_its_own(lab, user):
     assert not (user.folder / "agent.csv").exists()
     agent.type("job", "fetch", "--all")
     assert (user.folder / "agent.csv").exists()
+
+    assert agent.type("job", "fetch", "--all")[1].endswith("has unfetched results\n")
+    agent.type("job", "cancel", agent.sh("sleep 999", "--detach")[0].strip())
+    assert "to fetch a cancelled job, give its id" in agent.type("job", "fetch", "--all")[1]
 
 
 def test_a_first_run_prints_at_most_eight_lines(user):

@@ -4,7 +4,6 @@ import hashlib
 import os
 import re
 import secrets
-import shlex
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack, suppress
 from functools import partial
@@ -39,7 +38,7 @@ from econode.formats.commands.messages import (
 from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
-from econode.text.json_text import make_printable
+from econode.text.command_names import name_command
 from node.features.calls.calls.buyer import Buyer
 from node.features.pooling.exec.buyer.asked_seller import AskedSeller
 from node.features.pooling.exec.buyer.bids import Bids, Wish
@@ -126,7 +125,7 @@ class CommandOrders:
         # Omitted options do not count, so that a new one leaves the digests of old requests alone.
         given = sorted((name, x) for name, x in asdict(order).items() if x is not None)
         attempt = hashlib.sha256(ascii((_locate(order), key, given)).encode()).hexdigest()[:32]
-        name = make_printable(shlex.join(order.argv or WORKSPACE_ARGV)[:NAME_CHARS_MAX])
+        name = name_command(order.argv or WORKSPACE_ARGV, NAME_CHARS_MAX)
         await self._jobs.open(JobOrder(attempt, name, "exec", total=1, budget=options.budget))
         return self._jobs.get_run(attempt)
 

@@ -4,7 +4,6 @@ Commands have the price and the buyers of this node's functions.
 """
 
 import os
-import shlex
 from collections.abc import Awaitable, Callable
 
 import trio
@@ -17,10 +16,10 @@ from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESE
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
+from econode.text.command_names import name_command
 from econode.text.quantities import format_count
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
-from node.features.calls.calls.market import replace_unprintable
 from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.stored_calls import StoredCall
 from node.features.calls.calls.wares import CallFailed, StoredWare, Ware, Work
@@ -202,7 +201,7 @@ class CommandSales(StoredWare):
         may_bid = terms.rates.per_output or call.buyer in self._node.own_machines
         return SaleRecord(
             job=order.job,
-            command=replace_unprintable(shlex.join(words)[:NAME_CHARS_MAX]),
+            command=name_command(words, NAME_CHARS_MAX),
             path=order.path,
             manifest=order.manifests[0],
             included=order.included,
