@@ -76,10 +76,10 @@ def test_the_project_covers_only_its_own_path(user, programs, tmp_path, way):  #
         shutil.rmtree(user.folder)
 
 
-@pytest.mark.parametrize("options", [(), ("--each", "a")])
+@pytest.mark.parametrize("options", [(), ("--each", "-")])
 def test_only_an_images_processor_counts_against_a_seller(user, tmp_path, options):  # noqa: F811
     def refuse(image):
-        return user.type("exec", "-y", "--detach", "--image", image, *options, "--", "ls", code=125)
+        return user.sh("ls {}", "--detach", "--image", image, *options, given=b"a\n", code=125)
 
     layer, other_layer = make_layer(("f", b"1")), make_layer(("f", b"2"))
     parts = list_parts([("a", ARCHITECTURE, [layer], {})], lambda _: other_layer)
