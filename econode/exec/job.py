@@ -27,8 +27,7 @@ from econode.schemas.jobs import (
     JobReport,
     JobShown,
 )
-from econode.text.command_names import name_command
-from econode.text.json_text import make_printable
+from econode.text.json_text import make_printable, name_command
 from econode.text.wording import flag
 
 if TYPE_CHECKING:

@@ -2,6 +2,8 @@
 them in JSON."""
 
 import re
+import shlex
+from collections.abc import Iterable
 
 _HIDDEN = re.compile(
     "[\x7f-\xa0\xad\u034f\u0600-\u0605\u061c\u06dd\u070f\u0890\u0891\u08e2\u115f\u1160\u17b4\u17b5"
@@ -9,6 +11,7 @@ _HIDDEN = re.compile(
     "\ufff0-\ufffb\U000110bd\U000110cd\U00013430-\U0001343f\U0001bca0-\U0001bca3"
     "\U0001d173-\U0001d17a\U000e0000-\U000e0fff]"
 )
+_LINE_BREAK = re.compile(r"\r?\n[ \t]*")
 
 
 def can_be_seen(text: str) -> bool:
@@ -44,3 +47,9 @@ def _escape(match: re.Match[str]) -> str:
 def make_printable(text: str) -> str:
     """Replace unprintable characters with `?`: names and errors may come from any peer."""
     return "".join(char if can_be_seen(char) else "?" for char in text)
+
+
+def name_command(words: Iterable[str], chars_max: int) -> str:
+    """A command on one line. A line break appears as `\\n`, without the next line's indentation."""
+    line = _LINE_BREAK.sub(r"\\n", shlex.join(words))
+    return make_printable(line[:chars_max].replace("\t", " "))

@@ -38,7 +38,7 @@ from econode.formats.commands.messages import (
 from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import NAME_CHARS_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
-from econode.text.command_names import name_command
+from econode.text.json_text import name_command
 from node.features.calls.calls.buyer import Buyer
 from node.features.pooling.exec.buyer.asked_seller import AskedSeller
 from node.features.pooling.exec.buyer.bids import Bids, Wish

@@ -16,7 +16,7 @@ from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESE
 from econode.formats.commands.revisions import BuyerAbilities
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
-from econode.text.command_names import name_command
+from econode.text.json_text import name_command
 from econode.text.quantities import format_count
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
