@@ -15,14 +15,15 @@ from protocols.genesis import Parameters
 from protocols.pbft.memory import BEYOND_MAX
 from tests.system.network import Network, RealNode, wait_until
 from tests.system.test_forgotten_votes import (
+    CHECKPOINT_BATCHES,
     Votes,
     check_nobody_slashed,
     get_newest,
+    leave_checkpoint,
     pay,
     read_votes,
 )
 
-CHECKPOINT_BATCHES = 10
 VOTED_AFTER = 25
 """Slots that the member votes in after its backup."""
 
@@ -96,6 +97,7 @@ def test_a_backup_under_load_is_restored_elsewhere(
     assert load.done > at_backup
     (tip,) = done.document["committees"]
     assert tip["position"] >= acknowledged
+    leave_checkpoint(four)
     four.wait_equal()
     voted = read_votes(member.home.votes_path)
     signed = get_newest(member)
@@ -134,6 +136,7 @@ def check_it_votes_again(four: Network, node: RealNode, voted: Votes, signed: in
     newest = get_newest(node)
     while get_newest(node) <= newest:
         pay(four, 1)  # until it votes again
+    leave_checkpoint(four)
     four.wait_equal()
     now = read_votes(node.home.votes_path)
     assert all(voted[slot] == now[slot] for slot in voted.keys() & now.keys())

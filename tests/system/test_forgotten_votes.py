@@ -33,6 +33,12 @@ def pay(network: Network, count: int) -> None:
         payer.client.transfer(other.peer_id, 1)
 
 
+def leave_checkpoint(network: Network) -> None:
+    """A checkpoint empties the vote logs, so whoever reads them next needs a batch after it."""
+    if network.nodes[0].client.status().position % CHECKPOINT_BATCHES == 0:
+        pay(network, 1)
+
+
 def read_votes(path: Path) -> Votes:
     """The digests that a vote log says were voted for: by (kind of row, view, seq), "accepted" for
     the PREPARE and "prepared" for the COMMIT."""

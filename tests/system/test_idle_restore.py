@@ -5,7 +5,12 @@ import pytest
 from tests.system.network import Network, wait_until
 from tests.system.test_backup import four as four  # the fixture
 from tests.system.test_backup import restore_elsewhere
-from tests.system.test_forgotten_votes import check_nobody_slashed, get_newest, pay
+from tests.system.test_forgotten_votes import (
+    check_nobody_slashed,
+    get_newest,
+    leave_checkpoint,
+    pay,
+)
 
 
 @pytest.mark.full
@@ -25,5 +30,6 @@ def test_a_restored_member_of_an_idle_committee_votes_again(four: Network, tmp_p
     wait_until(lambda: "observing" not in node.client.status().roles, "an idle network", 300)
     newest = get_newest(node)
     pay(four, 3)
+    leave_checkpoint(four)
     wait_until(lambda: get_newest(node) > newest, "its votes")
     check_nobody_slashed(four)
