@@ -9,7 +9,3 @@ A peer's log holds items (`items.py`), such as its offer and its application dat
 the peers' logs in a `replica.py`, which `antientropy.py` synchronises with other nodes.
 `directory.py` folds the items.
 """
-
-from econode import legacy
-
-legacy.install()

@@ -23,14 +23,13 @@ import struct
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from operator import attrgetter
-from typing import TYPE_CHECKING, Any, get_args
+from typing import Any, get_args
 
 import msgspec
 
 from crdt.ascending import SortedKeysCache
 from crdt.facts import Fact, Grade, Minted, Score, Settled, Slashed, Snapshot
 from crdt.log import compute_root
-from econode.legacy import find_former
 from identity import schema
 from identity.errors import EconodeError, InvalidSchema
 from identity.schema import U63_MAX, Digest, Key
@@ -442,7 +441,3 @@ class ReputationView:
                 counted = (count_rating(rating, rater_totals) for rating in record.since)
                 record.ratings = (*record.ratings, *counted)[-RATINGS_MAX:]
             record.since.clear()
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

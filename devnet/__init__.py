@@ -5,7 +5,3 @@
 `invariants` checks those, and `summary` reports the result. The subpackages hold benchmarks,
 simulators, fault injection, dishonest nodes, experiments, the soak test and test vectors.
 """
-
-from econode import legacy
-
-legacy.install()

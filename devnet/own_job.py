@@ -10,7 +10,6 @@ from pathlib import Path
 
 import typer
 
-from devnet.foreground import END_S_MAX as END_S_MAX
 from devnet.foreground import run_command
 from devnet.manifest import Manifest, get_home
 from devnet.orchestrator import Devnet

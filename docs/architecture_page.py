@@ -12,7 +12,7 @@ FOLDERS = {
         "the client; tasks": "client jobs selling",
         "`exec`": "exec folders environments images system",
         "the Executor": "pool runtime values",
-        "MCP, A2A; former names": "gateways legacy",
+        "MCP, A2A": "gateways",
     },
     "crdt": {"the schema of facts": "facts"},
     "protocols": {

@@ -38,6 +38,7 @@ from econode.errors import (
 
 if TYPE_CHECKING:
     from importlib.machinery import ModuleSpec
+    from types import ModuleType
 
     from econode.actor import Actor
     from econode.connection import Connection
@@ -60,7 +61,19 @@ _LAZY = {
 """The modules of the names that are imported on first use, so that `import econode` stays fast."""
 _MODULES = ("actor", "async_commands", "commands", "selling")
 """The modules that are attributes after a plain `import econode`."""
-_FOLDERS = ("client", "formats", "gateways", "machine", "runtime", "selling")
+_MOVED = {
+    "asking": "client.asking",
+    "counter": "client.counter",
+    "election": "client.election",
+    "file_list": "formats.file_list",
+    "files": "client.files",
+    "lease": "client.lease",
+    "runs": "selling.runs",
+    "script": "formats.script",
+    "subject": "formats.subject",
+}
+"""The modules that the manual once gave under a shorter name. That name may stand in a user's
+pickle, or in the source of a stored actor, which every host runs unchanged."""
 
 __all__ = [
     "Actor",
@@ -123,27 +136,27 @@ def connect(
 def __getattr__(name: str) -> object:
     if name in _LAZY:
         return getattr(import_module(f"econode.{_LAZY[name]}"), name)
-    if name in _MODULES or _FormerModules().find_spec(f"econode.{name}"):
+    if name in _MODULES or name in _MOVED:
         return import_module(f"econode.{name}")
     raise AttributeError(f"module 'econode' has no attribute {name!r}")
 
 
-class _FormerModules:
-    """An import hook for the former names of modules that moved into a folder of this package.
-
-    The hook loads `econode.legacy` only for such a name, so other programs never import it.
-    """
+class _MovedModules:
+    """An import hook for the names in `_MOVED`."""
 
     def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
-        package, _dot, module = name.partition(".")
-        paths = (os.path.join(__path__[0], folder, f"{module}.py") for folder in _FOLDERS)
-        if package != "econode" or not any(map(os.path.exists, paths)):
+        if not name.startswith("econode.") or name.removeprefix("econode.") not in _MOVED:
             return None
-        if not os.path.isdir(os.path.join(__path__[0], "legacy")):
-            return None  # only the light client is installed, which never had those names
-        from econode.legacy import _Finder
+        from importlib.machinery import ModuleSpec
 
-        return _Finder().find_spec(name)
+        return ModuleSpec(name, self)  # type: ignore[arg-type]
+
+    def create_module(self, spec: "ModuleSpec") -> None:
+        return None
+
+    def exec_module(self, module: "ModuleType") -> None:
+        moved = _MOVED[module.__name__.removeprefix("econode.")]
+        sys.modules[module.__name__] = import_module(f"econode.{moved}")
 
 
-sys.meta_path.append(_FormerModules())
+sys.meta_path.append(_MovedModules())

@@ -29,7 +29,6 @@ from econode.errors import Error
 from econode.formats.script import ScriptResult, pack, unpack
 from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.jobs.scheduler import AHEAD as AHEAD
 from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 
 Document = dict[str, Any]

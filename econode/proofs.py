@@ -12,7 +12,6 @@ from pathlib import Path
 from typing import Any
 
 from econode.errors import Error
-from econode.formats.subject import Subject as Subject  # its former location
 
 _INSTALL_ROOT = Path(__file__).parents[1]
 

@@ -21,7 +21,6 @@ from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
 from econode.jobs.acceptance import answer_delivered
 from econode.jobs.driver import drive, submit_all
-from econode.jobs.feeder import TASKS_PER_REQUEST as TASKS_PER_REQUEST
 from econode.jobs.feeder import Feeder, Parcel, is_unanswered
 from econode.jobs.follower import Follower
 from econode.jobs.record import MARK_BYTES, JobRecord
@@ -33,10 +32,6 @@ from econode.outcomes import Input as Input
 from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
 from econode.plain_text import normalise_list
-
-BUDGET = 100
-SECONDS = 60.0
-"""Former defaults of `budget` and `seconds`, kept for programs that import them."""
 
 
 class Terms(TypedDict, total=False):

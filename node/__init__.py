@@ -8,7 +8,3 @@ runs tasks in `work/`.
 `main.py` runs one `Node`. The node has a `Place` (its log, consensus state and account) in each
 committee that it follows.
 """
-
-from econode import legacy
-
-legacy.install()

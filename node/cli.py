@@ -25,7 +25,6 @@ from node.problem import Problem
 from node.text.shell import remember_command
 
 if TYPE_CHECKING:
-    from node.commands.tree import COMMANDS_GROUP as COMMANDS_GROUP
     from node.commands.tree import app as app
 
 HELP_COLUMNS_MAX = 100

@@ -5,9 +5,7 @@ consensus state and its account.
 """
 
 from functools import partial
-from typing import TYPE_CHECKING
 
-from econode.legacy.services import find_former_service
 from node.consensus.journal import Journal
 from node.feature import load_features
 from node.monitoring.evidence import Docket
@@ -67,6 +65,3 @@ class CommitteeServices:
                 parts.start_vital(place.light.run)
             self.services.start(parts)
             parts.start_soon(self.services[Keeper].recall, place.node.ledger, place.id)
-
-    if not TYPE_CHECKING:
-        __getattr__ = find_former_service

@@ -9,7 +9,6 @@ import os
 import signal
 import sys
 
-from econode.legacy import hook
 from node.machine.interrupts import end_at_once
 
 TYPE_CHECKING = False  # importing `typing` would take longer than the rest of this module
@@ -28,7 +27,6 @@ def main() -> "NoReturn":
     """Run the subcommand given on the command line, and end the process."""
     is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)
-    hook.remove()
     is_quick = len(sys.argv) > 1 and sys.argv[1] in _QUICK_VERBS
     if is_quick:
         gc.set_threshold(500_000)

@@ -8,12 +8,11 @@ open. Stopping is the reverse; a node that is killed instead loses nothing.
 import logging
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import ExitStack, asynccontextmanager
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 import trio
 
 from crdt.exchange import AntiEntropyMessage
-from econode.legacy.services import find_former_service
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
 from node.agents.offers import list_capabilities
@@ -215,9 +214,6 @@ class Node(NodeContext):
             for auction in place.chain.state.auctions():
                 partners.update((auction.opener, *auction.bidders))
         return frozenset(partners)
-
-    if not TYPE_CHECKING:
-        __getattr__ = find_former_service
 
 
 @asynccontextmanager

@@ -14,11 +14,9 @@ its invitation names, and the hosts of actors (replicated programs) that it uses
 import logging
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import TYPE_CHECKING
 
 import trio
 
-from econode.legacy import find_former
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
 from node.consensus.account import Account
@@ -502,7 +500,3 @@ async def open_place(
     replayed = await replay(node.ledger, node.home.ledger_path, chain)
     await node.ledger.mend_projections(make_chain)
     return Place(node, name, make_chain, chain, replayed)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -1,4 +1,3 @@
 """The version of this program."""
 
-from econode.version import UNKNOWN as UNKNOWN
 from econode.version import get_version as get_version

@@ -4,7 +4,3 @@
 executes each committed batch, and lists the actions that it awaits from each account (duties).
 `agents/` decides how this node answers them. The other packages hold the rules of single features.
 """
-
-from econode import legacy
-
-legacy.install()

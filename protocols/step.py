@@ -107,11 +107,6 @@ class Executed:
     def __post_init__(self) -> None:
         object.__setattr__(self, "_kinds", frozenset(map(type, self.facts)))
 
-    @property
-    def seq(self) -> int:
-        """The former name of `position`."""
-        return self.position
-
     def find(self, *kinds: type[F]) -> list[F]:
         """The facts of exactly these classes, in order: much quicker than `isinstance`."""
         if self._kinds.isdisjoint(kinds):

@@ -67,8 +67,8 @@ REMEDIES: dict[str, dict[str, str]] = {
         "every_kind_of_fact": "handle the fact in the reader named above",
         "every_reader": "add the reader to devnet/sim/aftermath.py",
     },
-    "legacy/test_former_names.py": {
-        "every_recorded_name": "restore the name or parameter, or enter a move in econode/legacy/",
+    "legacy/test_public_names.py": {
+        "every_recorded_name": "restore the name or parameter: the manual has promised it",
         "every_release": "commit, and run `python -m tests.legacy.record HEAD`",
     },
     "legacy/test_kept_homes.py": {"": "undo the change: it needs a new version of the rules"},

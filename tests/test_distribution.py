@@ -95,7 +95,7 @@ def test_the_version_is_that_of_the_package():
 def test_the_light_client_is_the_package_econode_of_this_release():
     client = tomllib.loads((ROOT / "client" / "pyproject.toml").read_text())
     folders = (each.parent.relative_to(ROOT) for each in (ROOT / "econode").rglob("__init__.py"))
-    packages = {".".join(x.parts) for x in folders} - {"econode.legacy"}  # it had no former names
+    packages = {".".join(x.parts) for x in folders}
     assert client["tool"]["setuptools"]["packages"] == sorted(packages)
     assert client["project"]["version"] == PROJECT["version"]
 

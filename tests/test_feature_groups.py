@@ -12,8 +12,7 @@ FOLDER = ROOT / "node" / "features"
 EXCEPTIONS = {
     "node/commands/ledgers/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
     "node/features/tasks/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
-    "node/staff.py": {"auctions"},  # only a former name
-    # Parts of `NodeClient` that earlier releases promised; new code uses `client.call`.
+    # Parts of `NodeClient` that commands still use; new code uses `client.call`.
     **{
         f"node/client/{x}.py": {x}
         for x in ("actors", "auctions", "cells", "graphs", "hooks", "market")

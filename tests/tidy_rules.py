@@ -20,8 +20,8 @@ from node.features import FEATURES, GROUPS
 Rule = Callable[[PurePosixPath, str], list[str]]
 
 LAYERS = ("econode", "identity", "crdt", "protocols", "node", "devnet")
-LEFT_EXCEPTIONS = frozenset({"econode/legacy/gone.py", "econode/proofs.py"})
-"""Hold former names, or load the protocol's code. They are not imported with the package."""
+LEFT_EXCEPTIONS = frozenset({"econode/proofs.py"})
+"""Loads the protocol's code. It is not imported with the package."""
 PURE_LAYERS = ("identity", "crdt", "protocols")
 ECONODE_ORDER = (
     *("version", "plain_text", "responses", "actor", "schemas", "text"),
@@ -40,7 +40,7 @@ ECONODE_ORDER = (
     # All that uses a connected client.
     *("client.memory_files", "client.memory_archive"),
     *("langgraph", "offering", "pool", "exec", "commands"),
-    *("async_commands", "workspace", "gateways", "legacy"),
+    *("async_commands", "workspace", "gateways"),
 )
 """Folders and modules of `econode/`: each may import those before it. A module that is named here
 ranks apart from the rest of its folder."""

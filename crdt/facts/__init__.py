@@ -14,7 +14,7 @@ by a hash, and revealed later.
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING, ClassVar, Literal, get_args
+from typing import ClassVar, Literal, get_args
 
 import msgspec
 
@@ -113,7 +113,6 @@ from crdt.moves import is_transit_account as is_transit_account
 from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact, TaskFact
-from econode.legacy import find_former
 from identity import cbor, schema
 from identity.errors import InvalidSchema
 from identity.schema import U63, Amount, Digest, Key, Name, Text, TimeMs
@@ -638,7 +637,3 @@ def find_epoch_began(items: Sequence[bytes]) -> EpochBegan | None:
         return None
     fact = decode_fact(items[-1])
     return fact if isinstance(fact, EpochBegan) else None
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

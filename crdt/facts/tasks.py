@@ -18,7 +18,6 @@ import msgspec
 from crdt.facts.resources import Avoided, Needs
 from crdt.facts.votes import AnswerForm, VoteTerms
 from crdt.moves import Fact
-from crdt.subjects import ROUND_MAX as ROUND_MAX
 from crdt.subjects import Round as Round
 from crdt.subjects import RoundFact
 from econode.formats.file_list import FILES_MAX

@@ -21,7 +21,6 @@ from crdt.document import Document
 from crdt.explain import Explanation
 from crdt.facts import AuctionBegan, AuctionEnded, DeliveryEnded, Fact, decode_fact, encode_fact
 from devnet.sim.rows import compare_rows
-from node.agents.work_receipts import Journal
 from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
 from node.consensus.driver import to_batch
 from node.features.extras.auctions.descriptions import Known, describe, describe_summary
@@ -227,17 +226,12 @@ def _read_again(executed: Executed) -> None:
 
 def _make_listeners(state: EconomyState, me: bytes) -> dict[str, Read]:
     """A node's listeners for executed batches, by name, wired to stubs that store nothing."""
-    node = SimpleNamespace(
-        key=SimpleNamespace(public=me), logs=SimpleNamespace(append=lambda receipts: None)
-    )
-    place = cast(Any, SimpleNamespace(node=node, chain=SimpleNamespace(state=state)))
     store = cast(Any, SimpleNamespace(pin=lambda digest: None, unpin=lambda digest: None))
     history = History(me)
     return {
         "forecasts": lambda executed: history.apply(executed.facts, executed.time_ms),
         "telemetry": PlaceMeter().on_executed,
         "log lines": _write_lines,
-        "the journal": Journal(place).on_executed,
         "the keeper": Keeper(state, store).on_executed,
     }
 

@@ -6,9 +6,6 @@ from econode.formats.fuel import RATES
 from econode.formats.script import CAPABILITY, MODULE_CAPABILITY, MODULE_START
 from econode.work import Terms
 
-MODULE_BYTES_PER_KIB = 768
-"""No longer used, since the node now chooses budgets. Kept for programs that import it."""
-
 
 def choose_terms(source: str | bytes, fuel: int | None, terms: Terms) -> tuple[str, Terms]:
     """Choose the kind of task (capability) that runs the program `source`. Returns its name, and

@@ -26,14 +26,16 @@ from typing import Any
 
 from econode.formats.pack_format import decode_items, encode_items
 from econode.selling import call_line
-from econode.selling.calling import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
+from econode.selling.calling import (
+    DETAIL_CHARS_MAX,
+    describe,
+    make_output_failure,
+    make_timeout_failure,
+)
 from econode.selling.calling import Run as Run
 from econode.selling.calling import RunFailed as RunFailed
 from econode.selling.calling import attempt as attempt
 from econode.selling.calling import call as call
-from econode.selling.calling import describe as describe
-from econode.selling.calling import make_output_failure, make_timeout_failure
-from econode.selling.calling import takes_text as takes_text
 from econode.selling.runs import Control
 
 INPUT_BYTES_MAX = 64 << 20

@@ -28,8 +28,6 @@ from node.agents.contexts import make_context
 from node.agents.findings import Finder, refuse_unreadable
 from node.agents.lagging import REVEALS, is_close_behind
 from node.agents.offers import LEASE_SECONDS, Offers
-from node.agents.offers import list_capabilities as list_capabilities
-from node.agents.offers import make_cost as make_cost
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import run_pack
 from node.agents.recall import find_committed_result

@@ -4,9 +4,3 @@
 a handler, which calls a service. `bodies` encodes the response and `problems` encodes a failure.
 `event_stream` sends the events that `feeds` reads.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -6,7 +6,6 @@ import msgspec
 from fastapi import Response
 
 from econode.text.json_text import escape_json_bytes
-from node.api.contract import AddRoute as AddRoute
 from node.problem import Problem
 
 T = TypeVar("T")

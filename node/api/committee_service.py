@@ -3,14 +3,12 @@ members and log."""
 
 import hashlib
 from collections.abc import Iterable, Sequence
-from typing import TYPE_CHECKING
 
 import trio
 
 from crdt import facts
 from crdt.facts import Fact, load_own_fact
 from crdt.log import Entry
-from econode.legacy.services import find_former_api_service
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.committee_services import CommitteeServices
@@ -98,9 +96,6 @@ class CommitteeService(TaskService):
         for feature in load_features():
             for make in feature.committee_api:
                 self.services.share(make(self))
-
-    if not TYPE_CHECKING:
-        __getattr__ = find_former_api_service
 
     # --- the committee ------------------------------------------------------------------------
 

@@ -13,13 +13,12 @@ import re
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from functools import partial
-from typing import TYPE_CHECKING, NamedTuple
+from typing import NamedTuple
 
 import msgspec
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from econode.legacy import find_former
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
 from node.problem import Problem
@@ -269,7 +268,3 @@ async def _send(send: Send, response: KeptAnswer) -> None:
     ]
     await send({"type": "http.response.start", "status": response.status, "headers": headers})
     await send({"type": "http.response.body", "body": response.body})
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

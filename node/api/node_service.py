@@ -4,13 +4,11 @@
 """
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 import trio
 
 from crdt import facts
 from crdt.facts import Fact
-from econode.legacy.services import find_former_api_service
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.committee_service import CommitteeService
 from node.feature import load_features
@@ -81,9 +79,6 @@ class NodeService:
         for feature in load_features():
             for make in feature.node_api:
                 self.services.share(make(self))
-
-    if not TYPE_CHECKING:
-        __getattr__ = find_former_api_service
 
     @property
     def peer_id(self) -> str:

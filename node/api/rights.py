@@ -1,12 +1,10 @@
 """Checks that a request's access token has the right that the request's route needs."""
 
 from collections.abc import Sequence
-from typing import TYPE_CHECKING
 
 from starlette.routing import BaseRoute, Match, Route
 from starlette.types import Scope
 
-from econode.legacy import find_former
 from node.grants.records import Grant
 from node.grants.words import explain_right
 from node.routes.route import MODEL_APIS, Right
@@ -49,7 +47,3 @@ class Gate:
                 if not _may_use(grant.may, route.path, right):
                     raise explain_right(grant, right)
                 return
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -12,7 +12,7 @@ import sys
 from collections.abc import Callable
 from contextlib import AbstractContextManager
 from functools import partial
-from typing import TYPE_CHECKING, Any, cast
+from typing import Any, cast
 
 import trio
 from fastapi import FastAPI
@@ -22,7 +22,6 @@ from starlette.types import ASGIApp, Receive, Scope, Send
 
 from econode.client.address import make_url
 from econode.client.call_socket import INPUT_BYTES_MAX
-from econode.legacy import find_former
 from node.api.call_sockets import CallSockets
 from node.api.contract import Contract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
@@ -281,7 +280,3 @@ def _with_shutdown_trigger(trigger: Callable[[], Any]) -> Callable[..., Any]:
         await serve(app, config, shutdown_trigger=trigger, task_status=task_status, mode="asgi")
 
     return run
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

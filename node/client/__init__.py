@@ -4,9 +4,3 @@
 `http` sends their requests through the public client package `econode`, and decodes the responses
 into structs. `unanswered` keeps a repeated payment from being made twice.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -12,20 +12,18 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Self, TypeVar, cast
+from typing import Any, Self, TypeVar, cast
 
 import msgspec
 
 from econode.client.address import Address, read_token_variable
 from econode.client.blobs import put_all
 from econode.client.caller import Caller
-from econode.client.decoding import convert_error, fill_path
-from econode.client.decoding import decode_json as decode_json
+from econode.client.decoding import convert_error, decode_json, fill_path
 from econode.client.files import ProgressCallback, download, upload
 from econode.client.transport import Answer, Blocking, finish, iterate
 from econode.errors import Error, NoAnswer, NotRunning, Refused
 from econode.formats.file_list import InvalidFileList, NamedFile
-from econode.legacy import find_former
 from node.client.unanswered import Note, Unanswered, make_note
 from node.home.folder import Home, NodeInfo
 from node.problem import Problem
@@ -332,7 +330,3 @@ def decode(answer: Answer, kind: type[T]) -> T:
     if kind is bytes:
         return cast(T, answer.content)
     return decode_json(answer.content, kind)
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -12,7 +12,6 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from econode.legacy import find_former
 from econode.text.json_text import escape_json
 from node.commands.empty import CheckedGroup
 from node.commands.group import Group
@@ -253,7 +252,3 @@ def shorten(text: str | None, count: int = 12) -> str:
     if len(id_) == 64:
         return id_[:count] + dot + number
     return (text or "")[:count]
-
-
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

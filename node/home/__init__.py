@@ -5,9 +5,3 @@ settings; `config_file` loads them from config.toml, the environment and flags, 
 validates them. The other modules parse single parts, such as addresses, capabilities, contacts and
 nicknames.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -9,21 +9,15 @@ from typing import Annotated, Literal
 
 import msgspec
 
-from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, ModelServer, Panel
-from node.home.config_calls import Calls as Calls
-from node.home.config_network import ADDRESSES_MAX as ADDRESSES_MAX
-from node.home.config_network import PEERS_MAX as PEERS_MAX
-from node.home.config_network import MultiaddrText as MultiaddrText
+from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, Calls, ModelServer, Panel
+from node.home.config_network import ADDRESSES_MAX, PEERS_MAX
 from node.home.config_network import Network as Network
 from node.home.config_network import RelaySection as RelaySection
-from node.home.config_section import Credits as Credits
-from node.home.config_section import Meta as Meta
+from node.home.config_section import Credits, Meta, StrategyName
 from node.home.config_section import Section as Section
-from node.home.config_section import StrategyName as StrategyName
-from node.home.config_sharing import Sharing as Sharing
-from node.home.config_trade import TRADES_MAX as TRADES_MAX
+from node.home.config_sharing import Sharing
+from node.home.config_trade import TRADES_MAX
 from node.home.config_trade import Capability as Capability
-from node.home.config_trade import LotPatterns as LotPatterns
 from node.home.config_trade import Sell as Sell
 from node.home.config_trade import Want as Want
 

@@ -5,9 +5,3 @@ An executed batch becomes table rows (`rows`) and updates of derived tables (`pr
 for peers that catch up. At the start, `opening` checks the file and `replay` rebuilds each
 committee's state.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

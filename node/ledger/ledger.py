@@ -26,12 +26,15 @@ import trio
 from crdt import log
 from node.ledger.bid_notes import BidNote
 from node.ledger.bid_notes import encode as encode_bid
-from node.ledger.opening import APPLICATION_ID as APPLICATION_ID
-from node.ledger.opening import SCHEMA as SCHEMA
-from node.ledger.opening import SCHEMA_VERSION as SCHEMA_VERSION
 from node.ledger.opening import check_network as check_network
 from node.ledger.opening import check_version as check_version
-from node.ledger.opening import connect, migrate, prepare, prepare_reader, write_rows
+from node.ledger.opening import (
+    connect,
+    migrate,
+    prepare,
+    prepare_reader,
+    write_rows,
+)
 from node.ledger.projections import project_auctions, project_tasks
 from node.ledger.reader import SELECT_LIGHT, LedgerReader, RunAsyncio
 from node.ledger.rebuild import CUT_BACK, read_stale, rebuild

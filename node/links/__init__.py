@@ -6,14 +6,9 @@ sent over TCP, a WebSocket or a relay. Incoming bytes take the reverse path from
 in a fair queue (`turns`) until the node handles them.
 """
 
-from econode.legacy import find_former
 from node.links import _optional
 from node.links._optional import leave_out_autotls as leave_out_autotls
 
 _optional.replace_missing()
 _optional.leave_out_bootstrap()
 _optional.ignore_websockets_warnings()
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -59,7 +59,6 @@ GOSSIP_OUTBOUND_RPCS_MAX = 512  # per peer
 GOSSIP_OUTBOUND_BYTES_MAX = 2 * 1024 * 1024
 GOSSIP_OUTBOUND_RPC_BYTES_MAX = 256 * 1024  # half of a node's inbound limit
 GOSSIP_SUBSCRIPTION_MESSAGES_MAX = 1024
-RECORD_CACHE_PEERS_MAX = 0  # no address records are cached; kept for programs that import it
 
 logger = logging.getLogger("econode.links")
 _NOISY_LOGGERS = (

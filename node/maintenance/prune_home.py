@@ -25,12 +25,10 @@ def prune_home(
     keep_ms: int | None,
     before: int | None,
     with_blobs: bool,
-    give_up_proofs: bool = False,
 ) -> dict[str, Any]:
     """Prune the log of `committee` in `home`, whose lock the caller holds; returns a summary.
 
-    Raises Problem if nothing can be deleted. `give_up_proofs` is ignored: the proofs of membership
-    changes are always kept.
+    Raises Problem if nothing can be deleted. The proofs of membership changes are always kept.
     """
     bytes_before = home.ledger_path.stat().st_size
     pruned: list[Pruned] = []

@@ -39,7 +39,6 @@ from identity.errors import EconodeError, InvalidBytes
 from identity.keys import PrivateKey
 from node.consensus.driver import read_clock_ms
 from node.ledger.ledger import Ledger
-from node.ledger.log_replay import READ_ENTRIES as READ_ENTRIES
 from node.ledger.log_replay import drop_rows, replay_log
 from node.links.gossip import GOSSIP_BYTES_MAX, GossipMessage
 from node.links.transport import Transport

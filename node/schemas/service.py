@@ -13,27 +13,20 @@ from econode.client.blobs import BATCH_INPUTS_MAX
 from econode.formats.pack_format import PACK_ITEMS_MAX
 from econode.schemas.peers import Trusted as Trusted
 from identity.schema import U63_MAX, Positive
-from node.schemas.answer import Answer as Answer
-from node.schemas.answer import FactDocument
-from node.schemas.answer import RunId as RunId
+from node.schemas.answer import Answer, FactDocument, RunId
 from node.schemas.committees import Committee as Committee
 from node.schemas.committees import CommitteeRole as CommitteeRole
 from node.schemas.committees import Committees as Committees
 from node.schemas.committees import ConsentRequest as ConsentRequest
 from node.schemas.committees import FormRequest as FormRequest
-from node.schemas.facts import PEER_FIELDS as PEER_FIELDS
 from node.schemas.facts import describe_fact as describe_fact
-from node.schemas.log import FactEvent as FactEvent
-from node.schemas.log import Gap as Gap
 from node.schemas.log import LogEntry as LogEntry
 from node.schemas.log import LogPage as LogPage
 from node.schemas.log import choose_gaps as choose_gaps
 from node.schemas.sharing import SharingState as SharingState
-from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore
+from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore, TaskState
 from node.schemas.task_options import TaskAnswer as TaskAnswer
-from node.schemas.task_options import TaskState as TaskState
 from node.schemas.views import Reputation as Reputation
-from node.schemas.views import Score as Score
 from protocols.economy.operations.operation import ITEMS_MAX as TASKS_PER_REQUEST_MAX
 from protocols.economy.operations.payments import PAYMENTS_MAX
 

@@ -25,9 +25,6 @@ from node.scripts.disk import (
     require_file,
     require_folder,
 )
-from node.scripts.disk import CREATE as CREATE
-from node.scripts.disk import DIRECTORY as DIRECTORY
-from node.scripts.disk import EXCLUSIVE as EXCLUSIVE
 from node.scripts.host import Ended, Host
 from node.scripts.python import PIECE_FUEL
 

@@ -5,10 +5,11 @@ is metered in fuel, the count of WebAssembly instructions.
 """
 
 from econode.formats.fuel import RATES
-from node.scripts.python import BYTE_FUEL as BYTE_FUEL
-from node.scripts.python import CALL_FUEL as CALL_FUEL
-from node.scripts.python import MEMORY_BYTES_MAX, SYSTEM_COSTS, WASMTIME
-from node.scripts.python import PIECE_FUEL as PIECE_FUEL
+from node.scripts.python import (
+    MEMORY_BYTES_MAX,
+    SYSTEM_COSTS,
+    WASMTIME,
+)
 
 NAME = "wasm"
 VERSION = "2"

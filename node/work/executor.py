@@ -21,7 +21,6 @@ from node.home.capability import CapabilitySpec, InvalidCapability
 from node.home.config import Config, Storage
 from node.work import running
 from node.work.admission import Admission
-from node.work.call_queue import WAITING_MAX as WAITING_MAX
 from node.work.call_queue import CallQueue
 from node.work.context import NO_TASK, RunContext
 from node.work.guests import Visit
@@ -29,21 +28,17 @@ from node.work.items import ItemsRun
 from node.work.limits import Limits as Limits
 from node.work.limits import count_workers
 from node.work.limits import read_limits as read_limits
-from node.work.outcomes import DETAIL_CHARS_MAX as DETAIL_CHARS_MAX
 from node.work.outcomes import Completed as Completed
 from node.work.outcomes import ExecutorClosed as ExecutorClosed
 from node.work.outcomes import Failed as Failed
 from node.work.outcomes import Outcome as Outcome
 from node.work.outcomes import Reason as Reason
-from node.work.outcomes import Timed, make_outcome
-from node.work.outcomes import TurnRun as TurnRun
+from node.work.outcomes import Timed, TurnRun, make_outcome
 from node.work.outcomes import convert_failure as convert_failure
 from node.work.registry import Registry
 from node.work.run_logs import RunLogs
 from node.work.runners import RUNNERS
 from node.work.runners.base import Run, Runner, RunnerContext
-from node.work.runners.services import HTTP_CONNECT_S_MAX as HTTP_CONNECT_S_MAX
-from node.work.running import PROGRESS_NAME as PROGRESS_NAME
 from node.work.worker_process import remove_tree
 from protocols.agents.workload import Load
 

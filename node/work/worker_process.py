@@ -16,8 +16,7 @@ import trio
 
 from econode.formats.pack_format import encode_items
 from econode.selling import worker
-from econode.selling.worker_failures import REPORT_BYTES_MAX, parse_exit_report
-from econode.selling.worker_failures import Ended as Ended
+from econode.selling.worker_failures import REPORT_BYTES_MAX, Ended, parse_exit_report
 from identity.errors import EconodeError
 from node.machine.gpus import make_gpu_environment
 from node.machine.priority import NORMAL, Priority, apply_priority

@@ -26,11 +26,11 @@ from protocols.agents.answering import seal_answers, select_offerable
 from protocols.agents.said import (
     RECORDED_KINDS,
     RESPONSES_BY_PHASE,
+    Said,
     list_executable,
     list_fulfilled,
     list_fulfilled_by_bodies,
 )
-from protocols.agents.said import Said as Said
 from protocols.agents.strategies import (
     Costs,
     SeededChance,

@@ -14,8 +14,7 @@ from dataclasses import dataclass, replace
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import VoteTerms
-from protocols.agents.check_choices import STAGES as STAGES
-from protocols.agents.check_choices import Choice, list_choices
+from protocols.agents.check_choices import STAGES, Choice, list_choices
 from protocols.agents.quotes import Quote
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.market_model import Market

@@ -34,6 +34,7 @@ from node.problem import TYPE_PREFIX, Problem
 from node.routes.route import JSON_BYTES_MAX
 from node.schemas import service
 from node.schemas import views as service_views
+from node.schemas.facts import PEER_FIELDS
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from tests.api.streams import open_stream
@@ -341,7 +342,7 @@ SERVED = (
 
 @pytest.mark.parametrize("kind", SERVED, ids=lambda kind: kind.__name__)
 def test_every_method_for_the_owner_is_served(kind):
-    (source,) = ast.parse(inspect.getsource(kind)).body  # without the former names of `legacy`
+    (source,) = ast.parse(inspect.getsource(kind)).body
     defined = (each.name for each in source.body if hasattr(each, "name"))
     names = {name for name in defined if not name.startswith("_")}
     text = _read_sources()
@@ -362,8 +363,8 @@ def test_every_field_of_bytes_in_facts_is_named_as_key_or_digest():
         for field in msgspec.structs.fields(struct):
             if "bytes" in str(field.type):
                 found.add(field.name)
-    assert found <= digests | service.PEER_FIELDS
-    assert not digests & service.PEER_FIELDS
+    assert found <= digests | PEER_FIELDS
+    assert not digests & PEER_FIELDS
 
 
 def test_a_fact_is_described_for_people():

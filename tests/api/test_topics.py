@@ -14,6 +14,7 @@ from identity import keys
 from node.api.feeds import Start, parse_event_id
 from node.api.server import Api, bind
 from node.schemas import service
+from node.schemas.log import FactEvent
 from tests.api.streams import open_stream
 from tests.waiting import until
 
@@ -53,7 +54,7 @@ async def test_events_of_tasks_have_ids_to_go_on_from(served):
     assert [data["fact"]["kind"] for _, _, data in seen] == ["task_opened", "task_ended"] * 2
     for id_, _, data in seen:
         assert id_ == f"{data['position']}.{data['item']}"
-        msgspec.convert(data, service.FactEvent)
+        msgspec.convert(data, FactEvent)
     for number, (id_, _, _) in enumerate(seen[:3]):
         async with open_stream(served, path, f"last-event-id: {id_}") as (_, stream):
             assert await _read(stream, 3 - number) == seen[number + 1 :]

@@ -4,35 +4,29 @@ import ast
 import dataclasses
 import importlib
 import inspect
-import warnings
 from collections.abc import Iterator
 from functools import cache
 from inspect import Parameter
 from types import ModuleType
 
-from econode.legacy.services import find_former_api_service, find_former_service
 from tests.legacy import record
 
-EXTRAS = {"ortools", "matplotlib", "ray", "pysyncobj", "langgraph"}
+EXTRAS = {"langgraph"}
 """Optional libraries. A module that fails only for lack of one of them has been found."""
 ORDERED = (Parameter.POSITIONAL_ONLY, Parameter.POSITIONAL_OR_KEYWORD)
 MISSING = object()
 
 
-def list_losses(commit: str, package: str) -> list[str]:
-    """The recorded names and parameters of a package that today's code does not accept."""
+def list_losses(release: str) -> list[str]:
+    """The recorded names and parameters that today's code does not accept."""
     losses = []
-    with warnings.catch_warnings():
-        warnings.simplefilter("ignore", DeprecationWarning)
-        for name, entries in record.read(commit).items():
-            if name.split(".")[0] != package:
-                continue
-            try:
-                module = importlib.import_module(name)
-            except ModuleNotFoundError as error:
-                losses += [] if str(error.name).split(".")[0] in EXTRAS else [name]
-            else:
-                losses += [f"{name}.{each}" for each in compare_module(module, entries)]
+    for name, entries in record.read(release).items():
+        try:
+            module = importlib.import_module(name)
+        except ModuleNotFoundError as error:
+            losses += [] if str(error.name).split(".")[0] in EXTRAS else [name]
+        else:
+            losses += [f"{name}.{each}" for each in compare_module(module, entries)]
     return losses
 
 
@@ -80,13 +74,11 @@ def _compare_fields(owner: type, fields: list[str]) -> Iterator[str]:
 
 
 def _has_attribute(owner: type, name: str) -> bool:
-    if getattr(owner, "__getattr__", None) in (find_former_service, find_former_api_service):
-        return True  # only an instance can tell: test_former_node.py asks a running node
     return any(
         name in inspect.get_annotations(each)
         or name in _list_assigned(each.__module__).get(each.__name__, ())
         for each in owner.__mro__
-        if each.__module__.split(".")[0] in (*record.PACKAGES, "tests")
+        if each.__module__.split(".")[0] in ("econode", "tests")
     )
 
 
@@ -106,15 +98,9 @@ def _list_assigned(module: str) -> dict[str, set[str]]:
 
 
 def _compare_call(function: object, parameters: str, skipped: int = 0) -> Iterator[str]:
-    """The losses under the signature that fits best: today's, or that of an adapter."""
     if not callable(function):
         return iter([" is not callable"])
-    if inspect.isclass(function) and hasattr(function.__init__, "former_signatures"):
-        function, skipped = function.__init__, 1
-    adapted = getattr(function, "former_signatures", ())
-    today = inspect.signature(inspect.unwrap(function) if adapted else function)
-    losses = [list(_compare_signature(each, parameters, skipped)) for each in (today, *adapted)]
-    return iter(min(losses, key=len))
+    return _compare_signature(inspect.signature(function), parameters, skipped)
 
 
 def _compare_signature(

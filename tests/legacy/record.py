@@ -3,7 +3,6 @@
     python -m tests.legacy.record COMMIT
 
 writes `tests/legacy/names/VERSION.txt`, with the names that the commit's Python reference shows.
-The records that are named by a commit are older than 0.2.0, and promise more than a reference.
 Each line is a module followed by its names:
 
     NAME               a constant or a class
@@ -28,7 +27,6 @@ from pathlib import Path
 from devnet.bench.compare import unpack
 
 FOLDER = Path(__file__).with_name("names")
-PACKAGES = ("econode", "identity", "crdt", "protocols", "node", "devnet")
 WHOLLY_PUBLIC = {"econode": "econode/__init__.py", "econode.responses": "econode/responses.py"}
 ASK_THE_REFERENCE = """
 import json, python_page

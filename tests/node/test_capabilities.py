@@ -198,7 +198,8 @@ async def test_stopping_the_executor_kills_running_calls(tmp_path: Path) -> None
 NODE = """
 import sys, trio
 from pathlib import Path
-from node.capabilities import CapabilitySpec, Executor, Limits
+from node.home.capability import CapabilitySpec
+from node.work.executor import Executor, Limits
 async def main():
     python = CapabilitySpec("a", "1", "python", "misbehaving:daemonises_then_hangs")
     shell = CapabilitySpec("b", "1", "command", ("sh", "-c", "echo $$ >> $(cat); sleep 1000"))

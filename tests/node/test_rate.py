@@ -22,13 +22,6 @@ def test_a_bucket_refills_up_to_its_burst_wherever_the_clock_starts(start):
     assert [limit.take(start + 100) for _ in range(6)] == [True] * 5 + [False]
 
 
-def test_the_apis_former_bucket_still_works():
-    with pytest.warns(DeprecationWarning, match="Bucket is now"):
-        from node.api.guard import Bucket
-    bucket = Bucket(rate=10, size=1)
-    assert [bucket.take(now_s=now) for now in (1.0, 1.0, 2.0)] == [True, False, True]
-
-
 async def test_one_task_passes_at_each_turn_of_the_loop():
     gate, passed = Turnstile(1_000.0), []
 

@@ -14,7 +14,7 @@ from node.agents.offers import list_capabilities
 from node.home.built_in import WASM
 from node.home.config import Config
 from node.scripts import compiler, modules, wasi
-from node.scripts.disk import DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
+from node.scripts.disk import CREATE, DIRECTORY, DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
 from node.work.executor import Completed, Executor, Limits
 
 
@@ -49,7 +49,7 @@ def run(*given, **more):
 JOINS = make(
     call("args_get", 50, 100 - len("program.wasm "))
     + call("path_open", 3, 0, 100, 4, 0, wasi.READ, 0, 0, 8)
-    + call("path_open", 3, 0, 105, 3, wasi.CREATE, wasi.WRITE, 0, 0, 8)
+    + call("path_open", 3, 0, 105, 3, CREATE, wasi.WRITE, 0, 0, 8)
     + call("fd_seek", 4, -3, 2, 8)
     + move("fd_read", 0, 200, 3)
     + move("fd_read", 4, 203, 3)
@@ -201,8 +201,8 @@ class Program:
         (("path_filestat_get", 3, 0, "none/../d", 0), "NOENT"),
         (("path_filestat_get", 3, 0, "/d", 0), "NOTCAPABLE"),
         (("path_filestat_get", 3, 0, "d/../..", 0), "NOTCAPABLE"),
-        (("path_open", 3, 0, "new/", wasi.CREATE, wasi.WRITE, 0, 0, 0), "ISDIR"),
-        (("path_open", 3, 0, "d", wasi.DIRECTORY, wasi.WRITE, 0, 0, 0), "ISDIR"),
+        (("path_open", 3, 0, "new/", CREATE, wasi.WRITE, 0, 0, 0), "ISDIR"),
+        (("path_open", 3, 0, "d", DIRECTORY, wasi.WRITE, 0, 0, 0), "ISDIR"),
         (("path_rename", 3, "d/f", 3, "g/"), "NOTDIR"),
         (("path_rename", 3, "d", 3, "d/in"), "INVAL"),
         (("path_rename", 3, "d", 3, "e"), "NOTEMPTY"),
@@ -236,7 +236,7 @@ def test_times_sizes_and_rights_can_be_set():
 
 def test_a_file_takes_room_while_it_has_a_name_or_is_open():
     program, most = Program(), DISK_BYTES_MAX
-    first, second = program.open("a", wasi.CREATE), program.open("b", wasi.CREATE)
+    first, second = program.open("a", CREATE), program.open("b", CREATE)
     program("fd_filestat_set_size", first, most)
     program("path_unlink_file", 3, "a")
     assert program("fd_filestat_set_size", second, 1) == "NOSPC"
@@ -244,7 +244,7 @@ def test_a_file_takes_room_while_it_has_a_name_or_is_open():
     program("fd_filestat_set_size", second, most)
     assert program("fd_filestat_get", second, 0)[4] == most
     for _ in range(NAMES_MAX + 1):
-        program("fd_close", program.open("c", wasi.CREATE))
+        program("fd_close", program.open("c", CREATE))
         assert not isinstance(program("path_unlink_file", 3, "c"), str)
 
 

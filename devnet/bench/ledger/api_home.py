@@ -15,7 +15,6 @@ from crdt import log
 from crdt.facts import OfferedCapability
 from devnet.founding import found, generate_keys, write_home
 from devnet.manifest import choose_addresses
-from devnet.sim.bare import SALT as SALT
 from devnet.sim.bare import answer_duties
 from identity import envelope
 from identity.certificate import Certificate

@@ -318,7 +318,6 @@ def prune(
             keep_ms=keep_ms,
             before=None if before is None else before - 1,
             with_blobs=blobs,
-            give_up_proofs=give_up_proofs,
         )
     show(pruned, json, lambda: render_pairs(list(pruned.items())))
 

@@ -4,9 +4,3 @@
 bidding ends, `results` finds the winners and `deliveries` settles the payments. `variables` uses
 these auctions to sell the right to set a shared value.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

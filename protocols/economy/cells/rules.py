@@ -13,9 +13,8 @@ import hashlib
 
 from crdt.facts import Move, Paid
 from crdt.facts.cells import PREPAID as PREPAID
-from crdt.facts.cells import PREPAID_DIGITS as PREPAID_DIGITS
+from crdt.facts.cells import PREPAID_DIGITS, CellEnded, CellWritten, WriterNamed
 from crdt.facts.cells import RECORD_DEPOSIT as RECORD_DEPOSIT
-from crdt.facts.cells import CellEnded, CellWritten, WriterNamed
 from protocols.economy.books import Books, compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.economy.model import OrderedOperation, Refused

@@ -3,9 +3,3 @@
 `operation` has the signed payload, the core kinds and the union of all kinds; the other modules
 each add one feature's kinds. `protocols/economy/dispatch.py` executes them.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -25,9 +25,9 @@ from protocols.economy.model import (
     OrderedOperation,
     Refused,
     Task,
+    compute_seat_price,
     compute_share,
 )
-from protocols.economy.model import compute_seat_price as compute_seat_price
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.operation import OpenTasks
 from protocols.economy.operations.votes import (

@@ -12,7 +12,6 @@ variable. `is_by_chance` marks the attacks whose gain is judged only on average.
 """
 
 from crdt.facts.auctions import AuctionKind
-from devnet.sim.market.cheats.attack import NO_EXTRAS as NO_EXTRAS
 from devnet.sim.market.cheats.attack import ROLES as ROLES
 from devnet.sim.market.cheats.attack import Attack as Attack
 from devnet.sim.market.cheats.attack import Role

@@ -3,9 +3,3 @@
 `fold` rebuilds the state from the log, `referee` runs the checks, and the other modules check one
 topic each.
 """
-
-from econode.legacy import find_former
-
-TYPE_CHECKING = False
-if not TYPE_CHECKING:
-    __getattr__ = find_former(__name__)

@@ -17,8 +17,6 @@ from crdt.facts.auctions import (
     Pricing,
 )
 from identity.schema import Amount, Name, Positive, Text
-from node.features.tasks.tasks.schemas import PLANNED_MAX as PLANNED_MAX
-from node.features.tasks.tasks.schemas import ChecksChoice as ChecksChoice
 from node.features.tasks.tasks.schemas import TaskPlan as TaskPlan
 from node.features.tasks.tasks.schemas import TaskPlanOrder as TaskPlanOrder
 from node.schemas.answer import Answer

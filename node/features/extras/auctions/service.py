@@ -12,7 +12,6 @@ from crdt.auctions import AuctionRow
 from crdt.facts import AuctionBegan, AuctionEnded, Fact, decode_fact
 from crdt.facts.auctions import AuctionTerms, Bundles, Lot
 from identity.keys import parse_peer_id
-from node.agents.supply import RECENT_MAX as RECENT_MAX
 from node.consensus.account import Ordered
 from node.features.extras.auctions import schemas
 from node.features.extras.auctions.bidder import Bidder

@@ -39,8 +39,6 @@ if TYPE_CHECKING:
     from node.features.tasks.forecasts.schemas import JobForecast
     from node.features.tasks.tasks.schemas import ChecksChoice, TaskPlan
 
-BUDGET_DEFAULT, BUDGET_MAX = 100, (1 << 63) - 1
-"""Kept for programs that import them. The node itself chooses the default budget."""
 COUNT_MAX = 100_000
 
 

@@ -34,7 +34,6 @@ from node.features.tasks.tasks.commands.files import (
     find_returned_file,
 )
 from node.features.tasks.tasks.commands.funding import describe, find, has_ended
-from node.features.tasks.tasks.commands.inputs import FILES_MAX as FILES_MAX
 from node.features.tasks.tasks.commands.inputs import (
     find_files,
 )
@@ -90,9 +89,6 @@ from node.features.tasks.tasks.commands.wishing import (
 )
 from node.machine.local_time import tell_day
 from node.text.shell import render_command
-
-BUDGET_DEFAULT = 100
-"""The former default, for programs that import it. The node chooses the budget now."""
 
 app = make_app("Submit tasks and fetch results.")
 

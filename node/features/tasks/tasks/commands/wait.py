@@ -5,8 +5,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from node.commands.common import hint, shorten
-from node.commands.progress import LINE_S as LINE_S
-from node.commands.progress import SHOW_BESIDE_BAR
+from node.commands.progress import LINE_S, SHOW_BESIDE_BAR
 from node.features.tasks.tasks.commands.phases import Phases
 from node.features.tasks.tasks.commands.wait_reasons import tell_delivery, tell_halt, tell_halt_fact
 
