@@ -3,6 +3,7 @@
 import re
 import subprocess
 import sys
+from itertools import chain
 from pathlib import Path
 from types import ModuleType
 
@@ -92,14 +93,13 @@ def test_a_loss_is_noticed(today, losses):
 def test_a_stored_name_is_found_in_a_program_that_imports_nothing_else(lookup):
     code = (
         "import econode, pickle, sys\n"
-        "for module, _, name in (each.rpartition('.') for each in sys.argv[1:]):\n"
-        f"    found = {lookup}\n"
-        "    assert found is getattr(sys.modules[found.__module__], name)\n"
-        "    print(found.__module__)"
+        "for stored, today in zip(sys.argv[1::2], sys.argv[2::2]):\n"
+        "    module, _, name = stored.rpartition('.')\n"
+        f"    print({lookup} is getattr(sys.modules[today], name))"
     )
-    command = [sys.executable, "-W", "error", "-c", code, *STORED_NAMES]
+    command = [sys.executable, "-W", "error", "-c", code, *chain(*STORED_NAMES.items())]
     done = subprocess.run(command, capture_output=True, text=True)
-    assert done.stdout.split() == list(STORED_NAMES.values()), done.stderr
+    assert done.stdout == "True\n" * len(STORED_NAMES), done.stderr
 
 
 def test_a_stored_actor_imports_a_module_by_its_stored_name():
@@ -109,7 +109,7 @@ def test_a_stored_actor_imports_a_module_by_its_stored_name():
         "    async def count(self) -> Count:\n"
         "        return Count(1, 2)\n"
     )
-    assert ClassProgram(Program(file="old.py", source=source), b"old").methods == ["count"]
+    assert ClassProgram(Program(file="old.py", class_name="", source=source, url=""), b"old").methods == ["count"]
 
 
 @pytest.mark.parametrize("name", ["econode.blobs", "node.driver", "econode.client.files.lease"])
