@@ -78,7 +78,7 @@ class Description(Struct, omit_defaults=True):
     is_optional: bool = False
     """Whether the command may run without it: nobody activated it, and it may well be unused."""
     interpreter: Annotated[str, Meta(pattern=rf"\A(/{_NAME}){{0,64}}\Z", max_length=1_024)] = ""
-    """The Python to use, if the command runs in the buyer's system. From revision 6 on."""
+    """The Python to use, if the command runs in the buyer's system."""
     sees_system_packages: bool = False
     """Whether the packages in that system count, too."""
     preferred: Annotated[list[str], Meta(max_length=PACKAGES_MAX)] = []

@@ -186,7 +186,7 @@ class Display:
         A step of its preparation leaves no line behind, and only the first awaited file does.
         """
         line = f"{seller}: {progress.phase}"
-        kind = progress.read_phase_kind()
+        kind = progress.phase_kind
         if kind == PhaseKind.FILE and self._has_named_wait:
             self.show_progress(line)
         elif kind == PhaseKind.PREPARATION:

@@ -238,5 +238,5 @@ def decode_response(
     except InvalidBytes as error:
         raise make_problem(str(error), "", "") from None
     if isinstance(response, messages.Refusal):
-        raise make_problem(response.detail, "", response.read_cause())
+        raise make_problem(response.detail, "", response.cause)
     return response

@@ -115,7 +115,7 @@ def _wait_or_withdraw(
             ranking = job.auction.rank(ties)
             rivals = ranking.list_better(bid, time.monotonic() - began_s)
             allowed = [x for x in rivals if packer.may_join(cargo, x.peer, options.is_confirmed)]
-            better = placer.choose(allowed, cargo.needs)
+            better = placer.choose(allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
         # The command may have got its turn since the poll. The seller then withdraws nothing.

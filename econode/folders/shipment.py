@@ -8,7 +8,7 @@ from functools import cached_property
 from econode.folders import empty_repository
 from econode.folders.baseline import Baseline, GitView, make_terms
 from econode.folders.continuing import Continuation, find_continuation
-from econode.folders.git_stand_in import StandIns, list_repositories, make_stand_ins
+from econode.folders.git_stand_in import StandIns, make_stand_ins
 from econode.folders.project import LocalChunks, Project
 from econode.folders.scanning import MakeMeter, Recipient, Scan, scan_project, show_nothing
 from econode.folders.scope import Scope
@@ -87,6 +87,4 @@ def _stand_in_for_git(
         return stand_ins
     if view is not GitView.NONE:
         return make_stand_ins(scope.root, scan, project.history, view is GitView.WHOLE, overlaid)
-    if list_repositories(scope.root, scan):
-        return StandIns(obstacle="a partner has an older release")
     return StandIns()

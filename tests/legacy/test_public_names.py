@@ -109,7 +109,8 @@ def test_a_stored_actor_imports_a_module_by_its_stored_name():
         "    async def count(self) -> Count:\n"
         "        return Count(1, 2)\n"
     )
-    assert ClassProgram(Program(file="old.py", class_name="", source=source, url=""), b"old").methods == ["count"]
+    program = Program(file="old.py", class_name="", source=source, url="")
+    assert ClassProgram(program, b"old").methods == ["count"]
 
 
 @pytest.mark.parametrize("name", ["econode.blobs", "node.driver", "econode.client.files.lease"])

@@ -1,9 +1,8 @@
-"""Two owners run commands, and then go back to an earlier release by the steps of the manual."""
+"""Two owners run commands, and then go back to release 0.7.0 by the steps of the manual."""
 
 import json
 import os
 import re
-import shutil
 import subprocess
 import sys
 
@@ -11,9 +10,8 @@ import pytest
 
 import econode
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.functions.test_releases_on_nodes import BUYER, run_python
 from tests.system.network import ROOT, RealNode, wait_until
-from tests.system.page_steps import do, make_address
+from tests.system.page_steps import make_address
 from tests.system.releases import unpack_release
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
@@ -69,20 +67,7 @@ def pair(owners, release):
     wait_offer(ann)
 
 
-def remove_unknown_keys(node):
-    path = node.home.config_path
-    while unknown := re.search(
-        r"unknown key .*\n.*, line (\d+)", node.econode("config", "check").err
-    ):
-        lines = path.read_text().splitlines(keepends=True)
-        del lines[int(unknown[1]) - 1]
-        path.write_text("".join(lines))
-
-
-@pytest.mark.parametrize(
-    "commit", ["58f1d4d9", "b35c80f9", "a7d4f2bd"], ids=["0.4.0", "0.5.0", "0.6.0"]
-)
-def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tmp_path, commit):
+def test_that_release_works_on_new_homes_and_they_upgrade_again(owners, tmp_path):
     ann, bob = owners
     (project := tmp_path / "project").mkdir()
     (project / "large.dat").write_bytes(large := os.urandom(20 << 20))
@@ -94,15 +79,7 @@ def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tm
     for place in ([], ["--on", bob.peer_id]):  # the first runs at home
         type_in(project, ann, "exec", *place, "--each", "*.txt", "--", "cat", "{}")
     stop(owners)
-    assert list(bob.home.path.glob("commands/*/*-packs/*"))  # which only releases since 0.6.0 read
-    earlier = unpack_release(commit, tmp_path)
-    for node in owners:
-        node.root = earlier
-        remove_unknown_keys(node)
-    if commit == "b35c80f9":
-        for pattern in ("commands/depot.sqlite3*", "commands/*/chunks.sqlite3*"):
-            for path in (path for node in owners for path in node.home.path.glob(pattern)):
-                shutil.rmtree(path) if path.is_dir() else path.unlink()
+    earlier = unpack_release("f3abfa11", tmp_path)
 
     for release in (earlier, ROOT):
         start(owners, release)
@@ -111,37 +88,9 @@ def test_an_earlier_release_works_on_new_homes_and_they_upgrade_again(owners, tm
         jobs = json.loads(type_in(project, ann, "job", "list", "--json"))["jobs"]
         assert any(each["id"].startswith(job.decode().strip()) for each in jobs)
         assert {each["state"] for each in jobs} == {"done"}
-        if commit != "58f1d4d9":  # which detaches no sweep
-            later = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "true")
-            type_in(project, ann, "job", "wait", later.decode().strip())
+        later = type_in(project, ann, "exec", "--detach", "--each", "*.txt", "--", "true")
+        type_in(project, ann, "job", "wait", later.decode().strip())
         assert json.loads(type_in(project, ann, "stake", "show", "--json"))["burned"] == 0
         stop(owners)
         assert all(node.verify()["valid"] for node in owners)
     assert (project / "runs.txt").read_text() == 3 * (project / "runs.txt.csv").read_text()
-
-
-def test_release_0_3_works_on_the_same_homes(owners, tmp_path):
-    ann, bob = owners
-    release = unpack_release("b6d4dc9e", tmp_path)
-    pair(owners, release)
-    stop(owners)
-    settings = [node.home.config_path.read_bytes() for node in owners]
-
-    start(owners, ROOT)
-    do(bob, "share", "on", "--commands")
-    (project := tmp_path / "project").mkdir()
-    assert run_command(ann, project) == b"hello\n"
-    position = ann.client.status().position
-    stop(owners)
-
-    bob.root = release
-    assert "unknown key" in json.dumps(bob.econode("config", "check", "--json").document)
-    for node, text in zip(owners, settings, strict=True):
-        node.home.config_path.write_bytes(text)
-    for path in ann.home.path.glob("jobs.sqlite3*"):
-        path.rename(tmp_path / path.name)
-    start(owners, release)
-    assert run_python(ann, "-c", BUYER) == "210\n"
-    assert ann.client.status().position >= position
-    stop(owners)
-    assert all(node.verify()["valid"] for node in owners)

@@ -148,8 +148,7 @@ class Seller:
                 return Lacking(True, bytes([not self.has_files]))
             case Poll():
                 outcome = self.outcomes.get(request.run)
-                revision = REVISION - self.is_old
-                return Progress(request.run in self._inputs, outcome=outcome, revision=revision)
+                return Progress(request.run in self._inputs, outcome=outcome, revision=REVISION)
             case Survey() | SetPause() if self.is_old:
                 return Refusal("a message about a command cannot be read")
             case Survey():

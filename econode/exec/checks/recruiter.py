@@ -18,7 +18,6 @@ from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
-from econode.exec.place.vetting import Need
 from econode.folders.history import History
 from econode.problem import Problem
 from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
@@ -61,16 +60,7 @@ class Recruiter:
         self._may_run_here: bool | None = None
         self._lock = threading.RLock()
         self._reports = 0
-        self._ask_standings()
-
-    def _ask_standings(self) -> None:
-        try:
-            self.report(CheckReport(0))
-        except Problem as problem:
-            if problem.status not in (404, 405):
-                raise
-            detail = "the running node has an older release, which cannot check commands"
-            raise Problem("unexpected-answer", detail, remedy="restart the node") from None
+        self.report(CheckReport(0))  # to learn the sellers' records
 
     def report(self, report: CheckReport) -> None:
         """Tell the node how a check has ended, and learn the sellers' records."""
@@ -88,9 +78,7 @@ class Recruiter:
         owner = self.get_owner(parcel.candidate.peer)
         return SellerWitness(self._job, self._packer, task, parcel, owner, shows_errors)
 
-    def choose(
-        self, voting: Sequence[str], failed: Sequence[str] = (), needs: Sequence[Need] = ()
-    ) -> Candidate | None:
+    def choose(self, voting: Sequence[str], failed: Sequence[str] = ()) -> Candidate | None:
         """The best further seller that can run the command. A second one needs another owner, and
         a third has one if possible."""
         owners = set(map(self.get_owner, voting))
@@ -103,7 +91,7 @@ class Recruiter:
                 if parcel := self._packer.parcels.get(bid.peer):
                     return parcel.candidate
                 try:
-                    return self._placer.check(bid, self._program, needs)
+                    return self._placer.check(bid, self._program)
                 except Problem as problem:
                     self._refusals[bid.peer] = problem.texts.detail
         return None
@@ -122,7 +110,7 @@ class Recruiter:
         """A further witness, or the reason why there is none."""
         peers, others = ([witness.peer for witness in each] for each in (voting, failed))
         with self._lock:
-            while candidate := self.choose(peers, others, task.cargo.needs):
+            while candidate := self.choose(peers, others):
                 if parcel := self._admit(task.cargo, candidate):
                     return self.make_witness(task, parcel)
             if len(peers) >= 2 or "" in (*peers, *others):

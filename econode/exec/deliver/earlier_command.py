@@ -9,6 +9,7 @@ from econode.exec.display import shorten
 from econode.exec.job import get_token
 from econode.exec.link import Link
 from econode.exec.place.system_answers import explain_detached_failure
+from econode.exec.place.vetting import vet_release
 from econode.exec.routes import SHOW, SWEEP
 from econode.exec.run.remote_command import (
     CONNECT_TIMEOUT_SECONDS,
@@ -18,7 +19,6 @@ from econode.exec.run.remote_command import (
 from econode.folders.history import locate_history
 from econode.folders.project import Project
 from econode.formats.commands.messages import OFFSET_PAST_LOG_END
-from econode.formats.commands.revisions import SellerAbilities
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.wording import Text, flag
@@ -63,8 +63,8 @@ def find_running(link: Link, job: JobShown) -> RemoteCommand:
         raise Problem("not-found", detail, remedy="see `econode job list`")
     command = find_command(link, job)
     progress = command.poll(OFFSET_PAST_LOG_END)
-    if not SellerAbilities.from_revision(progress.revision).has_streams:
-        raise command.seller.make_problem("its release is too old for shells and ports")
+    if objection := vet_release(progress.revision):
+        raise command.seller.make_problem(*objection)
     if progress.is_waiting:
         link.display.print_status(f"{command.seller.name}: {progress.phase}")
     return command

@@ -16,8 +16,7 @@ from econode.exec.transfer import SENT_TOPIC
 from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
 from econode.folders.consent import SELLERS_TOPIC
 from econode.folders.history import History
-from econode.formats.commands.messages import Done, Forget, Probe
-from econode.formats.commands.revisions import SellerAbilities
+from econode.formats.commands.messages import Done, Forget
 from econode.problem import Problem
 from econode.text.wording import flag
 
@@ -98,18 +97,11 @@ def _forget_answers(roots: list[str], peer: str) -> None:
 
 def _forget_root(seller: Seller, root: str) -> None:
     path = os.fsencode(root)
-    try:
-        deadline_s = time.monotonic() + _TIMEOUT_SECONDS
-        while not seller.ask(Forget(path), Done).is_taken:
-            if time.monotonic() > deadline_s:
-                raise seller.make_problem("it is storing other files; try again later")
-            time.sleep(_RETRY_SECONDS)
-    except Problem:
-        terms = seller.with_timeout(0).ask(Probe(b"", path, "", b""), Done)
-        if not SellerAbilities.from_revision(terms.revision).can_forget:
-            detail = "its release is too old for this; it deletes unused files after a week"
-            raise seller.make_problem(detail) from None
-        raise
+    deadline_s = time.monotonic() + _TIMEOUT_SECONDS
+    while not seller.ask(Forget(path), Done).is_taken:
+        if time.monotonic() > deadline_s:
+            raise seller.make_problem("it is storing other files; try again later")
+        time.sleep(_RETRY_SECONDS)
     with closing(History(root)) as history:
         for topic in history.list_everybodys(SELLERS_TOPIC):
             history.forget(topic, [seller.peer.encode()])

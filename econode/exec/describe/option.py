@@ -35,13 +35,12 @@ class Lacking(NamedTuple):
 
 
 class Option(msgspec.Struct, frozen=True):
-    """`if_omitted` says in words what happens without it. A seller needs the `ability`, which is a
-    field of `SellerAbilities`. `metavar` and `short` are for the command line."""
+    """`if_omitted` says in words what happens without it. `metavar` and `short` are for the
+    command line."""
 
     help: Text
     if_omitted: Text
     interfaces: Mapping[Interface, Offered | Lacking]
-    ability: str
     metavar: str | None
     short: str
 
@@ -56,7 +55,6 @@ def option(
     mcp: str | Offered | Lacking,
     http: str | Offered | Lacking,
     if_omitted: Text = "",
-    ability: str = "",
     metavar: str | None = None,
     short: str = "",
 ) -> Any:
@@ -65,5 +63,5 @@ def option(
         interface: Offered(each, form) if isinstance(each, str) else each
         for interface, each in zip(Interface, (cli, python, mcp, http), strict=True)
     }
-    declared = Option(help_, if_omitted, interfaces, ability, metavar, short)
+    declared = Option(help_, if_omitted, interfaces, metavar, short)
     return field(default_factory=partial(copy, default), metadata={Option: declared})

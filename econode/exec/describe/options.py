@@ -80,7 +80,6 @@ class Options:
         mcp="gpus",
         http=Offered("gpus", count(0, 64), default=0),
         if_omitted="all granted; in a sweep, 1",
-        ability="has_queue",
     )
     time_limit_s: int = option(
         0,
@@ -90,7 +89,6 @@ class Options:
         python="time_limit",
         mcp=_AGENT_REPEATS,
         http="time_limit_s",
-        ability="has_queue",
         metavar="DURATION",
     )
     may_retry: bool = option(
@@ -101,7 +99,6 @@ class Options:
         python="retry",
         mcp=_AGENT_REPEATS,
         http=_AGENT_REPEATS,
-        ability="has_queue",
     )
     is_checked: bool = option(
         False,
@@ -111,7 +108,6 @@ class Options:
         python="verify",
         mcp="check",
         http=_NEEDS_ATTENDANT,
-        ability="states_conditions",
     )
     bid: int | None = option(
         None,
@@ -121,7 +117,6 @@ class Options:
         python=_OWNERS_BID,
         mcp=_OWNERS_BID,
         http=_OWNERS_BID,
-        ability="has_queue",
         metavar="[MULTIPLE]",
     )
     """In percent of the rate."""
@@ -133,7 +128,6 @@ class Options:
         python=_NEEDS_PERSON,
         mcp=_NEEDS_PERSON,
         http=_NEEDS_PERSON,
-        ability="has_streams",
         short="-t",
     )
     ports: Sequence[PortPair] = option(
@@ -144,7 +138,6 @@ class Options:
         python=_WORKSPACE_PORTS,
         mcp=_WORKSPACE_PORTS,
         http=_WORKSPACE_PORTS,
-        ability="has_streams",
         metavar="[HERE:]PORT",
     )
     variables: Mapping[str, str] = option(
@@ -165,7 +158,6 @@ class Options:
         python="tools",
         mcp=Offered("tools", TEXTS, default=()),
         http=Offered("tools", forms.BOUNDED_TEXTS, default=()),
-        ability="installs_tools",
         metavar="PACKAGE",
     )
     system: bool | None = option(
@@ -186,7 +178,6 @@ class Options:
         python="image",
         mcp=_OWNERS_FILES,
         http=_NO_MACHINE,
-        ability="runs_images",
         metavar="NAME|PATH",
     )
     entry_point: str | None = option(

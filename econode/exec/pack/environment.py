@@ -21,7 +21,7 @@ from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.schemas.commands import CommandBid
-from econode.text.wording import Text
+from econode.text.wording import flag
 
 if TYPE_CHECKING:
     from econode.system.reading import ServedPart
@@ -104,16 +104,12 @@ def make_files_part(files: Iterable[tuple[Entry, bytes]]) -> Environment:
     return Environment(entries=entries, locations=locations)
 
 
-def pack_packages(
-    job: OpenJob, captured: Captured, agreed: Collection[str], refusal: Text
-) -> Environment:
-    """Carry the packages in `agreed`. `refusal` says why the others stay.
-
-    Raises Problem or OSError.
-    """
+def pack_packages(job: OpenJob, captured: Captured, agreed: Collection[str]) -> Environment:
+    """Carry the packages in `agreed`. Raises Problem or OSError."""
     if withheld := captured.carried.keys() - agreed:
         names = ", ".join(sorted(withheld))
-        job.display.print_status_once(f"left out of the environment: {names} (" + refusal + ")")
+        line = f"left out of the environment: {names} (not agreed to; " + flag("--yes")
+        job.display.print_status_once(line + " agrees, and " + flag("--forget") + " clears a no)")
     packages = [package for name, package in captured.carried.items() if name in agreed]
     parts = [
         _pack_site(job, site, [file for x in packages if x.site == site for file in x.files])

@@ -1,7 +1,7 @@
 """Takes along the image of `--image`.
 
-It goes by a listing, as a system does. For a seller of release 0.6.0, and for a detached job that
-is small enough to move to another seller, its tree is a part of the included files instead.
+It goes by a listing, as a system does. For a detached job that is small enough to move to another
+seller, its tree is a part of the included files instead.
 """
 
 import os
@@ -89,12 +89,7 @@ def pack_image(
             f" begin a step with {shlex.join(entry_point)[:200]} to get that"
         )
     files = _list_files(image, secret_files)
-    is_current = candidate.abilities.runs_systems
-    if not is_current and (image.settings.user or image.find(os.fsencode(account.home))):
-        display.print_status_once(
-            "a partner has an older release: it ignores the image's users and home directory"
-        )
-    if is_current and not (options.is_detached and image.size <= SNAPSHOT_BYTES_MAX):
+    if not (options.is_detached and image.size <= SNAPSHOT_BYTES_MAX):
         with images.explain_errors():
             part = ImagePart(image, files)
         reason = explain_whole_copy(options, candidate.terms)
@@ -106,7 +101,7 @@ def pack_image(
         variables=variables,
         has_file=image.has_file,
         entry_point=entry_point,
-        account=account if is_current else None,
+        account=account,
     )
 
 

@@ -11,7 +11,7 @@ from econode.exec import transfer
 from econode.exec.display import make_reading_meter
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
-from econode.exec.pack import dependencies, includes
+from econode.exec.pack import dependencies
 from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
 from econode.exec.pack.notices import JOBS_NAMED, Notices
@@ -20,7 +20,6 @@ from econode.exec.pack.question import Question
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import note_size
-from econode.exec.place.vetting import OUTSIDE_INCLUDES, vet_release
 from econode.folders.baseline import GitView, list_unfetched, note_abandoned
 from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.history import History
@@ -95,12 +94,10 @@ class Packer:
         recipients = _name_recipients(candidates)
         only_seller = candidates[0].peer if len(candidates) == 1 and not runs_here else None
         git_view = GitView.WHOLE if self._options.each is None else GitView.INPUTS
-        if not all(each.abilities.extends_path for each in candidates):
-            git_view = GitView.NONE
         self._settle_image(candidates)
         self._propose_packages(candidates)
         is_single = only_seller and self._options.each is None
-        early_to = candidates[0] if is_single and candidates[0].abilities.expects_files else None
+        early_to = candidates[0] if is_single else None
         scan = partial(self._scan, only_seller, git_view, early_to=early_to)
         shipment, candidates = self._ask(candidates, scan)
         self._name_other_systems(candidates)
@@ -116,12 +113,6 @@ class Packer:
         self._consent.note_root(shipment.scope.root)
         cargo = Cargo(shipment, [self._make_parcel(shipment, each) for each in candidates])
         note_size(history, cargo.size)
-        for each in candidates:
-            if not each.abilities.keeps_cache:
-                self._display.print_status(
-                    f"{each.seller.name} has an older release: it keeps no ~/.cache,"
-                    " and drops what the command writes outside the project"
-                )
         return cargo
 
     def rescan(self, parcel: Parcel) -> Parcel:
@@ -187,12 +178,8 @@ class Packer:
         packages = self._placer.packages
         captured = packages.capture(scope, candidate.target, self._display.print_status_once)
         yield Environment(tools=packages.describe_tools(candidate.target))
-        if not candidate.abilities.mounts_includes:
-            yield pack_packages(self._job, captured, (), "the seller's release is too old")
-            return
         agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
-        refusal = "not agreed to; " + flag("--yes") + " agrees, and " + flag("--forget")
-        yield pack_packages(self._job, captured, agreed, refusal + " clears a no")
+        yield pack_packages(self._job, captured, agreed)
         yield dependencies.pack_caches(scope)
         if self._placer.image is not None:
             from econode.exec.pack.image import pack_image  # slow to import
@@ -247,7 +234,6 @@ class Packer:
         return {
             Extra(ExtraKind.PACKAGE, name.encode())
             for each in candidates
-            if each.abilities.mounts_includes
             for name in self._placer.capture_widest(each).carried
         }
 
@@ -315,7 +301,7 @@ class Packer:
         """Pack for a further seller that `may_join`."""
         if candidate.has_open_question:  # nobody is asked in the middle of a job
             self._placer.system.stop_asking()
-            candidate = self._placer.check_again(candidate, cargo.needs)
+            candidate = self._placer.check_again(candidate)
         parcel = self._make_parcel(cargo.shipment, candidate)
         self._name_other_systems(self._list_admitted())
         return parcel
@@ -335,11 +321,8 @@ class Packer:
         """
         self._await_early_upload()
         shipment, environment = parcel.shipment, parcel.environment
-        if self._options.has_fresh_cache and parcel.candidate.abilities.can_forget:
+        if self._options.has_fresh_cache:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
-        needs = [OUTSIDE_INCLUDES] if includes.list_mounts(shipment) else []
-        if objection := vet_release(parcel.candidate.terms, needs):
-            raise seller.make_problem(*objection)
         included = [*shipment.scan.list_included(), *environment.entries.values()]
         source = partial(shipment.open_included_chunks, further_locations=environment.locations)
         recipe = transfer.upload(host or seller, included, source, self._display)

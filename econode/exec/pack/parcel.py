@@ -6,11 +6,8 @@ import msgspec
 
 from econode.exec.pack.environment import Environment
 from econode.exec.place.candidates import Candidate
-from econode.exec.place.vetting import Need
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import count_bytes
-
-_GIT_STAND_IN = Need("a job that has begun with its commit", "extends_path")
 
 
 class Parcel(msgspec.Struct, frozen=True):
@@ -30,8 +27,3 @@ class Cargo(msgspec.Struct, frozen=True):
     @property
     def size(self) -> int:
         return count_bytes(b"".join(entry.recipe for entry in self.shipment.entries.values()))
-
-    @property
-    def needs(self) -> list[Need]:
-        """The abilities that a further seller must have, to get the same files."""
-        return [_GIT_STAND_IN] if self.shipment.git.programs else []

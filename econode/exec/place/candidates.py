@@ -12,7 +12,6 @@ from econode.exec.place.system_choice import SystemUse
 from econode.folders.consent import Consent
 from econode.formats.commands.messages import Done
 from econode.formats.commands.queue_messages import NO_BID
-from econode.formats.commands.revisions import SellerAbilities
 from econode.project.target import Target
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import render_duration
@@ -39,10 +38,6 @@ class Candidate(msgspec.Struct, frozen=True):
         return self.bid.peer
 
     @property
-    def abilities(self) -> SellerAbilities:
-        return SellerAbilities.from_revision(self.terms.revision)
-
-    @property
     def has_open_question(self) -> bool:
         """Whether the user has yet to agree to some of the system that it would get."""
         return self.system is not None and bool(self.system.list_open())
@@ -55,8 +50,6 @@ class Candidate(msgspec.Struct, frozen=True):
         if limit_s := options.time_limit_s or self.terms.time_limit_s:
             limit = render_duration(1_000 * limit_s)
             yield f"{name} sends TERM after {limit} of run time, and kills a minute later"
-        elif not self.abilities.has_queue:
-            yield f"{name} has an older release: by default it kills a command after a day"
         if options.bid and self.bid.rate:
             multiple = f"{options.bid / NO_BID:g} times the rate"
             yield f"it bids {multiple} for the next turn, and pays extra only if others wait"

@@ -1,7 +1,7 @@
 """Probes sellers, and makes a `Candidate` of each that can run the command."""
 
 import os
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
@@ -16,8 +16,6 @@ from econode.exec.place.refusals import explain_lack, explain_no_seller
 from econode.exec.place.requirements import find_requirements
 from econode.exec.place.system_choice import SystemChooser
 from econode.exec.place.vetting import (
-    OUTSIDE_INCLUDES,
-    Need,
     Objection,
     read_target,
     vet_driver,
@@ -30,7 +28,7 @@ from econode.machine.platforms import read_glibc
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.text.peer_names import format_peer_name
-from econode.text.wording import flag, join
+from econode.text.wording import join
 
 if TYPE_CHECKING:
     from econode.exec.describe.image_source import JobImage
@@ -59,18 +57,18 @@ class Placer:
         if self.image is not None:
             self.image.close()
 
-    def choose(self, bids: Iterable[CommandBid], needs: Sequence[Need] = ()) -> Candidate:
+    def choose(self, bids: Iterable[CommandBid]) -> Candidate:
         """The first of these sellers that can run the job's one command."""
         program = self._options.argv[0]
         problems = []
         for bid in bids:
             try:
-                return self.check(bid, program, needs)
+                return self.check(bid, program)
             except Problem as problem:
                 problems.append(problem)
         raise explain_no_seller(problems, program)
 
-    def check(self, bid: CommandBid, program: str, needs: Sequence[Need] = ()) -> Candidate:
+    def check(self, bid: CommandBid, program: str) -> Candidate:
         """Raises Problem if it can be known that the command would not run there."""
         seller = Seller(self._job.link, bid.peer, format_peer_name(bid.peer, bid.name))
         _raise(seller, vet_seller(self._options, bid))
@@ -78,8 +76,7 @@ class Placer:
         # The environment is chosen for the platform that a first probe reveals.
         probe = Probe(b"", self._consent.working_folder, machine, b"")
         terms = self._job.probes.ask(seller, probe)
-        needs = [*needs, *self._list_needs()]
-        _raise(seller, vet_seller(self._options, bid, terms, needs))
+        _raise(seller, vet_seller(self._options, bid, terms))
         candidate = Candidate(
             bid, seller, program, terms, read_target(bid.machine, terms), None, False
         )
@@ -96,17 +93,17 @@ class Placer:
             if refusal.cause != RefusalCause.NO_PROGRAM:
                 raise
             candidate = self._bring_program(candidate, probe)
-        _raise(seller, vet_seller(self._options, bid, candidate.terms, needs, description))
+        _raise(seller, vet_seller(self._options, bid, candidate.terms, description))
         if self._options.gpus is None and (mismatch := vet_driver(candidate.terms, description)):
             self._job.display.print_status_once(
                 f"{seller.name}: " + mismatch.reason + ", and will find no GPU; " + mismatch.remedy
             )
         return candidate
 
-    def check_again(self, candidate: Candidate, needs: Sequence[Need] = ()) -> Candidate:
+    def check_again(self, candidate: Candidate) -> Candidate:
         """Check a seller anew, since some of the system will not go to it."""
         try:
-            return self.check(candidate.bid, candidate.program, needs)
+            return self.check(candidate.bid, candidate.program)
         except Problem as problem:
             raise explain_no_seller([problem], candidate.program) from None
 
@@ -118,12 +115,6 @@ class Placer:
         roots = [extra for extra in self._consent.proposed if extra.kind is ExtraKind.ROOT]
         agreed = self._consent.find_scope([candidate.peer]).extras
         return self.packages.capture(self._consent.make_scope([*roots, *agreed]), candidate.target)
-
-    def _list_needs(self) -> Iterator[Need]:
-        if self._consent.make_scope(()).list_outside_includes():
-            yield OUTSIDE_INCLUDES
-        if self.packages.tools:
-            yield Need(flag("--with"), "installs_tools")
 
     def _probe(self, candidate: Candidate, probe: Probe) -> Candidate:
         terms = self._job.probes.ask(candidate.seller, probe)
@@ -171,7 +162,7 @@ class Placer:
         program = os.fsdecode(probe.program)
         toolchain = find_toolchain(program)
         is_path = "/" in program or os.path.isfile(program)
-        if toolchain is None or is_path or not candidate.abilities.installs_tools:
+        if toolchain is None or is_path:
             lack = candidate.seller.make_problem(explain_lack(program, candidate.program))
             raise self._advise_system(candidate, lack)
         candidate = self._probe(candidate, replace(probe, program=b""))

@@ -12,7 +12,7 @@ from econode.environments.choosing import Choice, choose, find_program
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.place.system_answers import BASE, read_answers, record_answer
-from econode.exec.place.vetting import Need, Objection, explain_whole_copy, vet_release
+from econode.exec.place.vetting import Objection, explain_whole_copy
 from econode.formats.commands.messages import Done
 from econode.machine.platforms import MACHINE
 from econode.project.filtering import is_environment
@@ -100,7 +100,7 @@ class SystemChooser:
         is_asked_for = self._options.system
         if is_asked_for is False or self._options.image:
             return SystemChoice()
-        if objection := _vet(bid, terms):
+        if objection := _vet(bid):
             if is_asked_for:
                 remedy: Text = "leave out " + flag("--system") + " to use its own system"
                 raise seller.make_problem(objection.reason, remedy)
@@ -197,10 +197,10 @@ class SystemChooser:
         self.may_ask = self.is_typed = False
 
 
-def _vet(bid: CommandBid, terms: Done) -> Objection | None:
+def _vet(bid: CommandBid) -> Objection | None:
     if sys.platform != "linux":
         return Objection("it runs Linux, and so cannot run this machine's system")
     if (bid.machine or MACHINE) != MACHINE:
         kind = f"it has a processor of the kind {bid.machine}"
         return Objection(f"{kind}, and your system is for {MACHINE}")
-    return vet_release(terms, [Need(flag("--system"), "runs_systems")])
+    return None

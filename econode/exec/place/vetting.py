@@ -1,13 +1,11 @@
 """Decides from a bid and a probe's response whether a seller suits a command. It does no I/O."""
 
-from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
-from econode.exec.describe.interfaces import is_set, mention
-from econode.exec.describe.options import OPTIONS, Options
+from econode.exec.describe.options import Options
 from econode.exec.display import format_bytes
 from econode.formats.commands.messages import Done
-from econode.formats.commands.revisions import SellerAbilities
+from econode.formats.commands.revisions import REVISION_MIN, TOO_OLD
 from econode.machine.platforms import MACHINE
 from econode.project.target import Target
 from econode.schemas.commands import CommandBid
@@ -23,32 +21,18 @@ class Objection(NamedTuple):
     remedy: Text = ""
 
 
-class Need(NamedTuple):
-    """The `subject` works only at a seller with this `ability`, a field of `SellerAbilities`."""
-
-    subject: Text
-    ability: str
-
-
-OUTSIDE_INCLUDES = Need(flag("--include") + " outside the project", "mounts_includes")
-
-
 def vet_seller(
     options: Options,
     bid: CommandBid,
     terms: Done | None = None,
-    needs: Iterable[Need] = (),
     description: bytes = b"",
 ) -> Objection | None:
-    """Without `terms`, only the bid is judged.
-
-    `needs` are those that the options do not show, and `description` is that of the packages.
-    """
+    """Without `terms`, only the bid is judged. `description` is that of the packages."""
     if obstacle := find_obstacle(bid, options.cores, options.memory_bytes):
         return Objection(obstacle)
     if terms is None:
         return None
-    if objection := vet_release(terms, [*_list_needs(options), *needs]):
+    if objection := vet_release(terms.revision):
         return objection
     if (options.gpus or 0) > terms.gpus:
         remedy = "its owner grants GPUs by `econode peers --grant NAME --gpu`"
@@ -59,11 +43,9 @@ def vet_seller(
     return vet_driver(terms, description) if options.gpus else None
 
 
-def vet_release(terms: Done, needs: Iterable[Need]) -> Objection | None:
-    abilities = SellerAbilities.from_revision(terms.revision)
-    for subject, ability in needs:
-        if not getattr(abilities, ability):
-            return Objection("its release is too old for " + subject + "; its owner can upgrade")
+def vet_release(revision: int) -> Objection | None:
+    if revision < REVISION_MIN:
+        return Objection(f"it {TOO_OLD}", "ask its owner to upgrade it, and to restart its node")
     return None
 
 
@@ -86,18 +68,6 @@ def vet_room(options: Options, terms: Done, size: int) -> Objection | None:
         return None
     reason = f"it has room for {format_bytes(room)}, and the image has {format_bytes(size)}"
     return Objection(reason, "have its owner free the disk or raise [storage] command_bytes_max")
-
-
-def _list_needs(options: Options) -> Iterator[Need]:
-    for field, option in OPTIONS.items():
-        if option.ability and is_set(options, field):
-            yield Need(mention(field), option.ability)
-    if options.idle_s:
-        yield Need(mention("idle_s"), "takes_steps")
-    if options.is_detached and options.after:
-        yield Need(flag("--after"), "runs_chains")
-    if options.is_detached and options.each is not None:
-        yield Need(flag("--each") + " with " + flag("--detach"), "runs_arrays")
 
 
 def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:

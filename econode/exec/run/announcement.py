@@ -15,10 +15,10 @@ _CLEARLY_BIGGER = 2
 def announce_award(job: OpenJob, ranking: Ranking, winner: Candidate, starts_later: bool) -> None:
     options = job.options
     bid, name = winner.bid, winner.seller.name
-    cores = count_cores_to_buy(options, bid, winner.terms)
+    cores = count_cores_to_buy(options, bid)
     where = f"will run at {name}, which is busy," if bid.wait_s else f"runs at {name}"
     where = f"will run at {name}" if starts_later else where
-    terms = _describe_terms(bid, cores, borrows_cores(options, winner.terms), starts_later)
+    terms = _describe_terms(bid, cores, borrows_cores(options), starts_later)
     parts = [f"job {job.short_id} {where} " + terms, ranking.explain_win(bid)]
     is_intended = options.on is not None or winner.terms.gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:

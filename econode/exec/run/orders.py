@@ -10,11 +10,10 @@ from econode.exec.describe.options import Options
 from econode.exec.pack.environment import Environment
 from econode.formats.commands.messages import Done, Order
 from econode.formats.commands.queue_messages import NO_BID
-from econode.formats.commands.revisions import REVISION, SellerAbilities
+from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.schemas.commands import CommandBid
 
-_START_IN_SUBFOLDER = (b"/bin/sh", b"-c", b'cd "./$0" && exec "$@"')
 _MAY_OVERSUBSCRIBE = {
     "OMPI_MCA_rmaps_base_oversubscribe": "1",
     "PRTE_MCA_rmaps_default_mapping_policy": ":oversubscribe",
@@ -40,18 +39,15 @@ class Site(msgspec.Struct, frozen=True):
     umask: int = 0
 
 
-def borrows_cores(options: Options, terms: Done) -> bool:
+def borrows_cores(options: Options) -> bool:
     """Only a single command does. The runs of a check need equal cores, for equal sums."""
     is_single = options.each is None and not options.is_checked
-    lends = SellerAbilities.from_revision(terms.revision).lends_idle_cores
-    return options.cores is None and is_single and lends
+    return options.cores is None and is_single
 
 
-def count_cores_to_buy(options: Options, bid: CommandBid, terms: Done) -> int:
+def count_cores_to_buy(options: Options, bid: CommandBid) -> int:
     """The cores of a single command's purchase."""
-    return (
-        bid.cores if borrows_cores(options, terms) else options.cores or bid.free_cores or bid.cores
-    )
+    return bid.cores if borrows_cores(options) else options.cores or bid.free_cores or bid.cores
 
 
 def make_order(
@@ -65,9 +61,8 @@ def make_order(
     **fields: Any,
 ) -> Order:
     """`argv` and `variables` are those of this run. `fields` name its files and its streams."""
-    abilities = SellerAbilities.from_revision(terms.revision)
     environment = site.environment
-    borrows = borrows_cores(options, terms)
+    borrows = borrows_cores(options)
     pairs = {
         **environment.variables,
         **({"PYTHONUNBUFFERED": "1"} if options.is_detached else {}),
@@ -77,10 +72,6 @@ def make_order(
         "TZ": site.zone.name,
     }
     words = tuple(map(os.fsencode, WORKSPACE_ARGV if options.idle_s else argv))
-    working_folder = site.working_folder
-    if working_folder and not abilities.starts_in_subfolder:
-        words = (*_START_IN_SUBFOLDER, working_folder, *words)
-        working_folder = b""
     return Order(
         job=job,
         argv=words,
@@ -89,7 +80,7 @@ def make_order(
         tools=environment.tools,
         variables={os.fsencode(name): os.fsencode(value) for name, value in pairs.items()},
         revision=REVISION,
-        working_folder=working_folder,
+        working_folder=site.working_folder,
         mounts=environment.mounts,
         programs=os.fsencode(site.git_programs),
         image=environment.image,
@@ -101,7 +92,7 @@ def make_order(
         borrows=borrows,
         idle_s=options.idle_s,
         gpus=options.gpus if terms.gpus else 0,
-        rate=round(1_000 * bid.rate) if abilities.has_queue else None,
+        rate=round(1_000 * bid.rate),
         bid=options.bid or NO_BID,
         time_limit_s=options.time_limit_s,
         may_retry=options.may_retry,

@@ -55,7 +55,7 @@ def _add_renv(
     entry_point = environment.entry_point
     if libraries and parcel.candidate.system is None:
         starts_r = renv_library.starts_r(tuple(map(os.fsencode, argv)))
-        if parcel.candidate.abilities.runs_images and starts_r:
+        if starts_r:
             entry_point += tuple(map(os.fsdecode, renv_library.make_guard(libraries)))
         else:
             job.display.print_status_once(renv_library.describe_risk(libraries))

@@ -47,8 +47,7 @@ def upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
 def _try_upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
     shipment, seller = parcel.shipment, parcel.candidate.seller
     included = packer.upload_surroundings(parcel, seller)
-    may_enclose = parcel.candidate.abilities.stores_offered_chunks
-    history = shipment.project.history if may_enclose else None
+    history = shipment.project.history
     source = shipment.open_unhashed_chunks
     entries, root = shipment.entries.values(), shipment.scope.root
     manifest = transfer.upload(seller, entries, source, job.display, history, root)
@@ -71,8 +70,8 @@ def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
 
         note_workspace(shipment, job.short_id)
     command = RemoteCommand(candidate.seller)
-    command.buy(order, count_cores_to_buy(options, candidate.bid, candidate.terms), options)
-    job.display.forward_signals(command.send_signal if candidate.abilities.takes_steps else None)
+    command.buy(order, count_cores_to_buy(options, candidate.bid), options)
+    job.display.forward_signals(command.send_signal)
     if not (options.is_detached or order.idle_s):
         job.display.announce_attended(job.link.job)
     return Purchase(sent.parcel, order, command)

@@ -77,8 +77,6 @@ class RemoteCommand:
         """The chunks that have come with the outcome."""
         self.run = run or secrets.token_bytes(16)
         self.seller = seller
-        self.revision = 0
-        """That of the seller, once it has answered a poll."""
         self.polled_seller = replace(seller, on_unreachable=self._on_unreachable)
         self._purchase: Future[Ending] | None = None
         self.cancel: Callable[[], None] = lambda: None
@@ -123,7 +121,6 @@ class RemoteCommand:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
             progress = self.polled_seller.ask(Poll(self.run, offset, phase, will_fetch), Progress)
             if progress.is_known and not progress.is_withheld:
-                self.revision = progress.revision
                 return progress
             if not is_purchase_pending:
                 empty_polls += 1
@@ -159,7 +156,7 @@ class RemoteCommand:
             if progress.outcome is not None:
                 self._enclosed = {make_key(chunk): chunk for chunk in progress.chunks}
                 self.await_bill()
-                return progress.read_outcome()
+                return progress.outcome
             is_at_log_end = len(progress.log) < messages.BATCH_BYTES // 2
             if not waits and is_at_log_end:
                 return None
@@ -205,7 +202,7 @@ class RemoteCommand:
         delivery.report.lost.update(leftovers.lost)
 
     def send_signal(self, number: int, timeout_s: float, step: int | None = None) -> bool:
-        """Whether a signal has reached the command, or one of its steps. Needs revision 5."""
+        """Whether a signal has reached the command, or one of its steps."""
         request = Signal(self.run, step, secrets.randbits(60), signal.Signals(number).name)
         return self.seller.with_timeout(timeout_s).ask(request, Done).is_taken
 

@@ -39,7 +39,7 @@ def leave_spares(
     usable = []
     for bid in rivals:
         with suppress(Problem):  # the auction would have passed over it, too
-            rival = placer.check(bid, options.argv[0], cargo.needs)
+            rival = placer.check(bid, options.argv[0])
             usable += [rival] if _is_equal(options, rival, bought.candidate) else []
     if not usable:
         return
@@ -62,8 +62,6 @@ def _make_spare(job: OpenJob, packer: Packer, parcel: Parcel) -> Spare:
 
 def _find_obstacle(bought: Parcel, has_input: bool) -> str | None:
     shipment = bought.shipment
-    if not bought.candidate.abilities.names_grants:
-        return "that partner has an older release"
     if bought.candidate.terms.has_folders:
         return "it may need a folder that this partner grants"
     if has_input:
@@ -83,4 +81,4 @@ def _is_equal(options: Options, rival: Candidate, winner: Candidate) -> bool:
     lacks_gpu = here.gpus and not there.gpus and options.gpus != 0
     if lacks_gpu or (here.has_network and not there.has_network):
         return False
-    return rival.abilities.has_queue and rival.system is None
+    return rival.system is None

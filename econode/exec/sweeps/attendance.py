@@ -34,7 +34,6 @@ from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT, Outco
 from econode.problem import Problem
 from econode.schemas.sweeps import (
     PlaceDuties,
-    SweepDuties,
     SweepPlace,
     SweepResult,
     SweepRun,
@@ -181,22 +180,13 @@ class Attendance:
             )
         if self.is_over.is_set():
             return
-        response = self._send(turn)
+        response = self._link.call_patiently(routes.SWEEP_TURN, turn, prefix=self._link.job)
         if any(place.sale for place in places):
             self._link.connect()  # after the node's restart, this resumes the arrays' purchases
         for place, duties in zip(places, response.places, strict=True):
             self._begin_duties(place, duties)
         if response.is_finished:
             self.is_over.set()
-
-    def _send(self, turn: SweepTurn) -> SweepDuties:
-        try:
-            return self._link.call_patiently(routes.SWEEP_TURN, turn, prefix=self._link.job)
-        except Problem as problem:
-            if problem.status not in (404, 405) or self.runs_by_location:
-                raise
-            detail = "the running node has an older release, which cannot place these inputs"
-            raise Problem("unexpected-answer", detail, remedy="restart the node") from None
 
     def _begin_duties(self, place: Place, duties: PlaceDuties) -> None:
         place.duties = duties

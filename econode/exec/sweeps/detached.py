@@ -164,7 +164,6 @@ class _Detacher:
         self._expects_same_inputs = (
             bool(self._source and self._items and os.path.isfile(self._source.each))
             and len(self._shares) == 1
-            and all(share.candidate.abilities.replaces_inputs for share in self._shares.values())
         )
 
     def run(self) -> bool:

@@ -14,9 +14,7 @@ from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer
 from econode.exec.sweeps.attendance import Place
 from econode.exec.sweeps.seller_places import (
-    ArrayPlace,
     Crew,
-    OldSellerPlace,
     SellerPlace,
     SentFiles,
 )
@@ -74,12 +72,11 @@ class Scout:
         if bid.peer in self._opening:
             return
         if (place := self.places.get(bid.peer)) and place.duties.is_open:
-            place.follow_bid(bid)
             return
         packer, cargo = self._crew.packer, self._packed.cargo
         if not (self._take_try(bid.peer) and packer.may_join(cargo, bid.peer)):
             return
-        candidate = self._placer.check(bid, self._packed.sweep.program, cargo.needs)
+        candidate = self._placer.check(bid, self._packed.sweep.program)
         parcel = packer.admit(cargo, candidate)
         self._display.print_status(f"{candidate.seller.name} joins the job")
         if self._crew.home.shares_real_folder:
@@ -95,9 +92,8 @@ class Scout:
     def _open(self, parcel: Parcel, is_late: bool) -> Place | None:
         candidate = parcel.candidate
         announce_limits(self._job, candidate)
-        kind = ArrayPlace if candidate.abilities.runs_arrays else OldSellerPlace
         try:
-            place = kind(self._crew, parcel, self._send_files(parcel, is_late))
+            place = SellerPlace(self._crew, parcel, self._send_files(parcel, is_late))
             self.places[candidate.peer] = place
         except Problem as problem:
             if not self._attendance.is_over.is_set():

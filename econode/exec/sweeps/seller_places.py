@@ -14,7 +14,6 @@ from econode.exec import transfer
 from econode.exec.link import Seller
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Parcel
-from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.sweeps.attendance import Attendance, HomePlace, Output, Place, name_cause
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
@@ -27,7 +26,6 @@ from econode.formats.commands.messages import Done, Outcome, PhaseKind, Progress
 from econode.formats.commands.queue_messages import Add, Member
 from econode.formats.commands.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
 from econode.problem import Problem
-from econode.schemas.commands import CommandBid
 from econode.schemas.sweeps import SweepRun
 
 if TYPE_CHECKING:
@@ -60,9 +58,13 @@ class Crew:
 
 
 class SellerPlace(Place):
+    """One seller. It gets one array, which ends with this command."""
+
     def __init__(self, crew: Crew, parcel: Parcel, files: SentFiles) -> None:
-        self._seller = parcel.candidate.seller
-        super().__init__(self._seller.peer, self._seller.name, 0)
+        """Buy the array. Raises Problem."""
+        self._seller, bid = parcel.candidate.seller, parcel.candidate.bid
+        slots = crew.packed.sweep.count_slots(bid, bid.cores)
+        super().__init__(self._seller.peer, self._seller.name, slots)
         self._crew = crew
         self._parcel = parcel
         self._packed = crew.packed
@@ -70,13 +72,16 @@ class SellerPlace(Place):
         self._attendance = crew.attendance
         self._files = files
         self._transfers = threading.Semaphore(TRANSFERS_AT_ONCE)
-        self.follow_bid(parcel.candidate.bid)
-
-    def follow_bid(self, bid: CommandBid) -> None:
-        """Set the `slots` by the seller's latest bid."""
-
-    def finish(self) -> None:
-        """End the sale, and wait for its bill. Call this once no input is left."""
+        self._array = RemoteCommand(self._make_seller())
+        self._packed.buy_array(self._array, parcel, files.manifest, files.included)
+        try:
+            await_array(self._array)
+        except Problem:
+            self._array.cancel()
+            raise
+        self.sale = self._array.run
+        self._unsent = queue.SimpleQueue[SweepRun]()
+        self._attendance.spawn(self._keep_sending)
 
     def _make_seller(self) -> Seller:
         """For one input's requests, which give up once the seller is long gone and another idle."""
@@ -101,18 +106,17 @@ class SellerPlace(Place):
             transfer.upload(seller, self._files.common, self._crew.home.open_chunks, None)
 
     def _show_wait(self, progress: Progress) -> None:
-        if progress.read_phase_kind() == PhaseKind.FILE:
+        if progress.phase_kind == PhaseKind.FILE:
             self._seller.link.display.show_phase(self.name, progress)
 
-    def _deliver(
-        self, item: Item, command: RemoteCommand, sale: RemoteCommand, output: Output
-    ) -> Outcome:
+    def _fetch(self, item: Item, sweep_run: SweepRun, output: Output) -> Outcome:
         """Follow a run to its end, and deliver its files if it has an exit code."""
+        command = RemoteCommand(self._make_seller(), sweep_run.id, will_fetch=True)
         outcome = command.follow(lambda stream, data: output[stream].write(data), self._show_wait)
         assert outcome is not None
         if outcome.exit_code is None:
             command.release()
-            if outcome.is_machines_failure and (problem := sale.find_problem()):
+            if outcome.is_machines_failure and (problem := self._array.find_problem()):
                 return msgspec.structs.replace(
                     outcome, failure=name_cause(problem)
                 )  # its budget, say
@@ -135,28 +139,6 @@ class SellerPlace(Place):
             delivery = Delivery(self._parcel.shipment.project, run)
             report = command.fetch(outcome, delivery, None)
         return self._attendance.conclude(item, report, outcome)
-
-
-class ArrayPlace(SellerPlace):
-    """A seller with a queue. It gets one array, which ends with this command."""
-
-    def __init__(self, crew: Crew, parcel: Parcel, files: SentFiles) -> None:
-        """Buy the array. Raises Problem."""
-        super().__init__(crew, parcel, files)
-        self._array = RemoteCommand(self._make_seller())
-        self._packed.buy_array(self._array, parcel, files.manifest, files.included)
-        try:
-            await_array(self._array)
-        except Problem:
-            self._array.cancel()
-            raise
-        self.sale = self._array.run
-        self._unsent = queue.SimpleQueue[SweepRun]()
-        self._attendance.spawn(self._keep_sending)
-
-    def follow_bid(self, bid: CommandBid) -> None:
-        """Its sale keeps the width of the first bid."""
-        self.slots = self.slots or self._sweep.count_slots(bid, bid.cores)
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
@@ -199,45 +181,9 @@ class ArrayPlace(SellerPlace):
     def fetch(self, run: SweepRun) -> None:
         self._attendance.carry_out(self, run, self._fetch)
 
-    def _fetch(self, item: Item, run: SweepRun, output: Output) -> Outcome:
-        command = RemoteCommand(self._make_seller(), run.id, will_fetch=True)
-        return self._deliver(item, command, self._array, output)
-
     def finish(self) -> None:
+        """End the sale, and wait for its bill. Call this once no input is left."""
         with suppress(Problem):  # the end of this command cancels the array, too
             if self.duties.is_open:
                 self._seller.with_timeout(0).ask(Add(self._array.run, (), is_last=True), Done)
                 self._array.await_bill()
-
-
-class OldSellerPlace(SellerPlace):
-    """A seller of release 0.4.0. It has no queue, so each input is bought for a free core."""
-
-    def follow_bid(self, bid: CommandBid) -> None:
-        running = len(self.duties.to_start)
-        cores = min(bid.cores, bid.free_cores + running * self._sweep.cores)
-        self.slots = max(0 if self._crew.home.slots else 1, self._sweep.count_slots(bid, cores))
-
-    def start(self, runs: Sequence[SweepRun]) -> None:
-        for run in runs:
-            self._attendance.carry_out(self, run, self._run)
-
-    def _run(self, item: Item, run: SweepRun, output: Output) -> Outcome:
-        seller = self._make_seller()
-        with self._transfers:
-            self._send_again_if_suspect(seller)
-            own = transfer.upload(seller, self._list_own(item), self._crew.home.open_chunks, None)
-        order = order_parcel(
-            self._sweep.job,
-            self._parcel,
-            *self._sweep.fill_command(item),
-            manifests=(self._files.manifest, own),
-            included=self._files.included,
-            is_one_of_many=True,
-        )
-        command = RemoteCommand(seller, run.id)
-        command.buy(order, self._sweep.cores, self._sweep.job.options)
-        try:
-            return self._deliver(item, command, command, output)
-        finally:
-            command.cancel()

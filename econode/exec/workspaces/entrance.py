@@ -17,15 +17,10 @@ from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.exec.workspaces.step import Step, StepOptions, run_attended
 from econode.folders.baseline import is_mcp_job, is_workspace
 from econode.folders.workspace_files import WorkspaceFiles
-from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.steps import INPUT_BYTES_MAX
 from econode.formats.commands.streams import Open
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
-
-
-def _takes_steps(command: RemoteCommand) -> bool:
-    return SellerAbilities.from_revision(command.revision).takes_steps
 
 
 def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> WorkspaceFiles | None:
@@ -42,9 +37,7 @@ def run_inside(link: Link, prefix: str, argv: Sequence[str], variables: Mapping[
     job = link.call(SHOW, prefix=prefix)
     if link.display.interface is Interface.MCP:
         _require_mcp_job(link, job)
-    if not _takes_steps(command := find_running(link, job)):
-        raise command.seller.make_problem("its release is too old for steps; its owner can upgrade")
-    return _run_step(link, job, command, argv, variables)
+    return _run_step(link, job, find_running(link, job), argv, variables)
 
 
 def _require_mcp_job(link: Link, job: JobShown) -> None:
@@ -77,7 +70,7 @@ def open_shell(link: Link, prefix: str, argv: Sequence[str]) -> int:
 
     job = link.call(SHOW, prefix=prefix)
     command = find_running(link, job)
-    if argv and read_size() is None and _takes_steps(command):
+    if argv and read_size() is None:
         return _run_step(link, job, command, argv, {})
     words = tuple(map(os.fsencode, argv))
     request = Open(command.run, make_stream_number(), argv=words, size=read_size())

@@ -6,7 +6,6 @@ run (`protocols.calls`), whose input is an `Order` and whose output is an `Outco
 """
 
 import hashlib
-import re
 import struct
 from collections.abc import Iterator
 from enum import StrEnum
@@ -33,7 +32,6 @@ from econode.formats.commands.queue_messages import (
     Withdraw,
     Withdrawn,
 )
-from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import StepProgress, StepRequest
 from econode.formats.commands.streams import Segment, StreamRequest
@@ -99,15 +97,15 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     `is_one_of_many` shares its large files with the others, read-only. With `is_merged`, standard
     error goes into standard output, which keeps their order.
 
-    From `revision` 1 on, the command starts in the relative `working_folder`. `included` is the
-    recipe of a further manifest. Each of `mounts` shows one of its paths read-only at a target,
-    which may begin with `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone.
-    From revision 2 on, `tools` describes a second environment, which comes later on the PATH.
+    The command starts in the relative `working_folder`. `included` is the recipe of a further
+    manifest. Each of `mounts` shows one of its paths read-only at a target, which may begin with
+    `~/`. `zone_rule` replaces the variable TZ if the seller lacks that zone. `tools` describes a
+    second environment, which comes later on the PATH.
 
-    The call's rate is for the cores in its head. From revision 3 on, the command may use less, and
-    the billed time shrinks in proportion: it reserves `cores`, or else one if it `borrows` idle
-    ones. An order that `is_array` runs nothing itself, but is common to the members that follow.
-    Without `gpus`, the seller chooses their number. A buyer of revision 3 renews a lapsed tab.
+    The call's rate is for the cores in its head. The command may use less, and the billed time
+    shrinks in proportion: it reserves `cores`, or else one if it `borrows` idle ones. An order that
+    `is_array` runs nothing itself, but is common to the members that follow. Without `gpus`, the
+    seller chooses their number. The buyer renews a lapsed tab.
 
     `rate` is that of the seller's bid, if the buyer has read one. `bid` is the buyer's for the next
     turn, as a percentage of that. The call's rate is their product; a lower price shrinks the time.
@@ -145,23 +143,23 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     cache: _Count = 0
     """Which of the project's caches to use. The buyer's node gives each API token its own."""
     follows: bool = False
-    """Whether nothing may start before a `Follow` says so. From revision 4 on."""
+    """Whether nothing may start before a `Follow` says so."""
     awaits_recovery: bool = False
-    """Whether an array's run stays queued if the machine fails before its start. Revision 4."""
+    """Whether an array's run stays queued if the machine fails before its start."""
     is_checked: bool = False
-    """Whether runs get an empty `~/.cache`, and report their `Conditions`. Revision 4."""
+    """Whether runs get an empty `~/.cache`, and report their `Conditions`."""
     programs: bytes = b""
-    """A folder of the container that comes first on the PATH. From revision 5 on."""
+    """A folder of the container that comes first on the PATH."""
     image: bytes = b""
     """A folder of the `included` manifest, which takes the place of the seller's system."""
     entry_point: tuple[bytes, ...] = ()
-    """The words that precede `argv`, also that of a member. Both from revision 5 on."""
+    """The words that precede `argv`, also that of a member."""
     idle_s: _Count = 0
     """If set, the run is a workspace: it only takes steps, and ends after so long without one."""
     system: System | None = None
-    """The buyer's own system or image, in place of the seller's system. From revision 6 on."""
+    """The buyer's own system or image, in place of the seller's system."""
     account: Account | None = None
-    """The user that an image's command runs as. From revision 6 on."""
+    """The user that an image's command runs as."""
 
     @property
     def is_whole_job(self) -> bool:
@@ -175,8 +173,7 @@ class Conditions(msgspec.Struct, frozen=True):
     `processor` is a digest of the CPU's features. `programs` is one of the code that the run has
     used from outside the project, and empty if that is unknown. A run `has_grants` if it had the
     network, a GPU or a folder of its seller. It `was_disturbed` by a restart or by the kernel.
-    `listing` is a digest of the order in which its machine lists folders; empty if that is unknown,
-    as before revision 6.
+    `listing` is a digest of the order in which its machine lists folders; empty if that is unknown.
     """
 
     cores: _Count
@@ -214,11 +211,11 @@ class Outcome(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     """Only the output of a single command's call has it."""
     has_met_limit: bool = False
-    """Whether the `failure` is a limit of time or memory that the order gave. Revision 4."""
+    """Whether the `failure` is a limit of time or memory that the order gave."""
     has_begun: bool = True
     run_ms: _Count = 0
     memory_bytes: _Count = 0
-    """From revision 4 on, the responses about one run have these three. The memory is its peak."""
+    """The responses about one run have these three. The memory is its peak."""
     conditions: Conditions | None = None
     """Those of a run that `is_checked`."""
     ended_programs: _Names = ()
@@ -239,10 +236,10 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 WITHDRAWN = Outcome(failure="it was withdrawn before its start")
-"""The outcome of a withdrawn run. Stored records and release 0.5.0 have no other sign of that, so
-its text is part of the format and must not change."""
+"""The outcome of a withdrawn run. Stored records have no other sign of that, so its text
+is part of the format and must not change."""
 TIMED_OUT = "it has reached its time limit"
-"""Begins the `failure` of such a run. Before revision 4, nothing else tells it from others."""
+"""Begins the `failure` of such a run."""
 
 
 class RunStatus(msgspec.Struct, frozen=True, array_like=True):
@@ -325,11 +322,6 @@ class PhaseKind(StrEnum):
     """The command waits for a file of its buyer's system."""
 
 
-_OLD_PREPARATION = re.compile(
-    r"it starts|it writes the folder|it puts the environment together|installing .* downloaded"
-)
-
-
 class Progress(msgspec.Struct, frozen=True, tag="progress"):
     """Whole records of the log. `phase` says what the command waits for, and is empty while it
     runs. `outcome` comes with the log's last records. All `is_withheld` while time is unpaid."""
@@ -344,24 +336,12 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     chunks: _Chunks = []
     """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
     phase_kind: _Text = ""
-    """A `PhaseKind`, or empty. Revision 6."""
-
-    def read_phase_kind(self) -> str:
-        if SellerAbilities.from_revision(self.revision).names_phases:
-            return self.phase_kind
-        return PhaseKind.PREPARATION if _OLD_PREPARATION.fullmatch(self.phase) else ""
+    """A `PhaseKind`, or empty."""
 
     @property
     def is_waiting(self) -> bool:
         """Whether the command is queued, being prepared, frozen or missing a file."""
         return bool(self.phase)
-
-    def read_outcome(self) -> Outcome | None:
-        """The outcome, with `has_met_limit` set for an older seller, too."""
-        outcome = self.outcome
-        if outcome is None or SellerAbilities.from_revision(self.revision).explains_failures:
-            return outcome
-        return msgspec.structs.replace(outcome, has_met_limit=outcome.failure.startswith(TIMED_OUT))
 
 
 class Input(msgspec.Struct, frozen=True, tag="input"):
@@ -426,16 +406,16 @@ class Done(msgspec.Struct, frozen=True, tag="done"):
     lacking: _PackagingNames = ()
     has_folders: bool = False
     has_network: bool = False
-    """Whether the seller grants these to this buyer. From revision 4 on."""
+    """Whether the seller grants these to this buyer."""
     cuda: tuple[_Count, _Count] | None = None
     """The newest version of CUDA that the driver of the granted GPUs runs."""
     linux: tuple[_Count, _Count] | None = None
     microarchitecture: Annotated[str, msgspec.Meta(pattern=r"\A[a-z0-9_.]{0,32}\Z")] = ""
     """The kernel's version, and the processor by the name that conda's `__archspec` has."""
     fuse_obstacle: _Text = ""
-    """Why a run must wait for the whole of its `system`, if it must. From revision 6 on."""
+    """Why a run must wait for the whole of its `system`, if it must."""
     room_bytes: _Count | None = None
-    """The most that it could store for this buyer. From revision 6 on."""
+    """The most that it could store for this buyer."""
 
 
 class RefusalCause(StrEnum):
@@ -448,16 +428,7 @@ class RefusalCause(StrEnum):
 class Refusal(msgspec.Struct, frozen=True, tag="refusal"):
     detail: _Text
     cause: _Text = ""
-    """A `RefusalCause`, or empty. Revision 6."""
-
-    def read_cause(self) -> str:
-        """The cause, also from the words of an older seller."""
-        if self.cause:
-            return self.cause
-        if self.detail.startswith("the seller has no program "):
-            return RefusalCause.NO_PROGRAM
-        has_ended = self.detail.endswith(("has ended", "without a step"))
-        return RefusalCause.HAS_ENDED if has_ended else ""
+    """A `RefusalCause`, or empty."""
 
 
 Request = (

@@ -1,4 +1,4 @@
-"""The requests for steps: further commands in a running one, without a terminal. Revision 5.
+"""The requests for steps: further commands in a running one, without a terminal.
 
 The buyer numbers each step, so all requests are safe to repeat. A step's output is a log like a
 command's, but the seller keeps only the part that the buyer has not confirmed.

@@ -1,4 +1,4 @@
-"""The messages with which a buyer's own system reaches a seller. All are from revision 6 on.
+"""The messages with which a buyer's own system reaches a seller.
 
 A system has parts, such as /usr or one installation. A part's listing is a manifest in which
 folders have times, and files are cut into blocks of one size. It travels as an included file.

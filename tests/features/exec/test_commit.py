@@ -323,18 +323,16 @@ def test_a_strangers_configuration_runs_nothing_at_home(tmp_path):
 
 
 @pytest.mark.parametrize(
-    ("script", "view", "cause"),
+    ("script", "cause"),
     [
-        ("", GitView.NONE, "older release"),
-        ("echo .git >.econodeignore", GitView.WHOLE, "names .git"),
-        ("git update-ref refs/tags/HEAD trunk", GitView.WHOLE, "ambiguous"),
-        ("echo damaged >.git/index", GitView.WHOLE, "git fails here"),
-        ("mkdir .dvc; touch .dvc/config; git add -A", GitView.WHOLE, "DVC"),
+        ("echo .git >.econodeignore", "names .git"),
+        ("git update-ref refs/tags/HEAD trunk", "ambiguous"),
+        ("echo damaged >.git/index", "git fails here"),
+        ("mkdir .dvc; touch .dvc/config; git add -A", "DVC"),
     ],
 )
-def test_each_run_says_if_no_commit_is_recorded(tmp_path, script, view, cause):
+def test_each_run_says_if_no_commit_is_recorded(tmp_path, script, cause):
     trip = Trip(tmp_path, START + script)
-    trip.git_view = view
     for _ in range(2):
         trip.send()
         (line,) = (x for x in trip.screen.read().splitlines() if "cannot record your commit" in x)

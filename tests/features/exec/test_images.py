@@ -53,9 +53,11 @@ def open_packer(image, screen, **changes):
     return closing(JobImage(Options(image=str(image), **{"argv": ["sh"]} | changes), screen))
 
 
-def pack(image, screen=None, machine="", revision=5, **options):
+def pack(image, screen=None, machine="", **options):
+    """Detached, so that the tree goes among the included files."""
+    options = {"is_detached": True} | options
     screen = screen or Screen()
-    seller = Candidate(None, None, "sh", Done(revision=revision), Target(machine), None, False)
+    seller = Candidate(None, None, "sh", Done(), Target(machine), None, False)
     with open_packer(image, screen, **options) as opened:
         return pack_image(opened._options, screen, opened, seller)
 
@@ -346,7 +348,7 @@ USERS += b"jovyan:x:1001:100::/home/jovyan:/bin/bash\n"
 )
 def test_the_account_is_that_of_the_images_user(tmp_path, user, expected):
     layer = make_layer(("etc/passwd", USERS), ("etc/group", b"root:x:0:\nusers:x:100:\n"))
-    account = pack(write_layout(tmp_path, layer, User=user), revision=6).account
+    account = pack(write_layout(tmp_path, layer, User=user)).account
     assert (account.name, account.uid, account.gid, account.home) == expected
     rows = [line.split(":") for line in account.users.decode().splitlines()]
     assert next(row[0] for row in rows if row[2] == str(account.uid)) == account.name

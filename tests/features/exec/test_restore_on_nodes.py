@@ -7,13 +7,13 @@ import pytest
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from devnet.processes import stop_all
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.runs.test_releases_on_nodes import Pair
+from tests.legacy.pairs import Pair
 from tests.waiting import wait_until
 
 
 @pytest.fixture
 def pair(tmp_path):
-    with closing(Pair(tmp_path, None)) as pair:
+    with closing(Pair(tmp_path)) as pair:
         pair.pair()
         yield pair
         assert pair.count_burned() == 0

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from crdt.reputation import PPM
 from econode.formats.commands.messages import WARE
+from econode.formats.commands.revisions import TOO_OLD
 from econode.runtime.function_call import CAPABILITY
 from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name
@@ -34,13 +35,13 @@ from protocols.calls.rates import MICRO
 from protocols.calls.routing import SellerRecord
 from protocols.runs.bidding import find_wait_s
 
-TOO_OLD = "its release is too old for commands; its owner can upgrade"
+_TOO_OLD = f"it {TOO_OLD}; its owner can upgrade"
 _POLL_SECONDS = 0.005
 _REPLY_SECONDS = 2.0
 _RECONNECT_SECONDS = 20.0
 _RETRY_SECONDS = 0.2
-_UNSTATED_WAIT_SECONDS = 3_600
-"""The assumed wait at a busy seller that states none."""
+_UNQUEUED_WORK_SECONDS = 60
+"""A bid leaves out functions and tasks, which mostly end within this time."""
 _AVOIDED_WAIT_SECONDS = 365 * 86_400
 """Stands for never, so that a command which still waits at an avoided seller moves elsewhere."""
 REMEMBERED_MAX = 64
@@ -215,12 +216,14 @@ class Bids:
         if quote is None or not self._wire.can_reach(record.seller):
             return UNREACHED
         if not quote.keeps_runs:
-            return TOO_OLD
+            return _TOO_OLD
         if rates is None or record.is_barred(read_trio_ms()):
             return record.note or "it has not quoted a price"
         if rates.per_call or rates.per_input:
             return ABOVE_POSTED
-        if (quote.bid.rate if quote.bid else rates.per_output) > self.compute_rate_max():
+        if not quote.bid:
+            return _TOO_OLD
+        if quote.bid.rate > self.compute_rate_max():
             return f"it asks more than {RATE_FACTOR} times the usual price of a second"
         return ""
 
@@ -235,17 +238,15 @@ class Bids:
         obstacle = self.find_obstacle(record)
         if record.seller in self._node.avoided:
             return CommandBid(peer, names.get(peer), obstacle, wait_s=_AVOIDED_WAIT_SECONDS)
-        if obstacle or not (record.rates and record.quote and record.quote.capacity):
+        quote = record.quote
+        if obstacle or not (quote and quote.bid and quote.capacity):
             return CommandBid(peer, names.get(peer), obstacle or "it has not stated its cores")
         resources = self._node.services[Listings].find_resources(record.seller)
-        free_cores = idle_cores = min(record.slots, record.quote.capacity.free_slots)
-        rate = record.rates.per_output
-        wait_s = 0 if free_cores >= wish.cores else _UNSTATED_WAIT_SECONDS
-        if bid := record.quote.bid:
-            rate = bid.rate
-            idle_cores = min(free_cores, bid.idle_cores)
-            # A bid leaves out functions and tasks, which mostly end within a minute.
-            wait_s = find_wait_s(bid, wish.cores, wish.is_urgent) or min(wait_s, 60)
+        free_cores = min(record.slots, quote.capacity.free_slots)
+        rate = quote.bid.rate
+        wait_s = find_wait_s(quote.bid, wish.cores, wish.is_urgent)
+        if not wait_s and free_cores < wish.cores:
+            wait_s = _UNQUEUED_WORK_SECONDS
         return CommandBid(
             peer,
             names.get(peer),
@@ -256,7 +257,7 @@ class Bids:
             rate=rate * 1_000 / MICRO,
             rank=float(record.rank(rate, read_trio_ms())),
             machine=self.read_machine(record.seller),
-            idle_cores=idle_cores,
+            idle_cores=min(free_cores, quote.bid.idle_cores),
             wait_s=wait_s,
             speed=speeds.get(peer, 1.0),
             reputation=record.score_ppm / PPM,

@@ -145,7 +145,7 @@ class Collector:
             depot.store.put(chunks)
             parts += [Entry(b"%05d" % len(parts), Kind.FILE, recipe)] if recipe else []
             offset += len(progress.log)
-            if (outcome := progress.read_outcome()) is not None:
+            if (outcome := progress.outcome) is not None:
                 break
             if not progress.log or len(parts) >= _LOG_PARTS_MAX:
                 raise seller.make_problem(progress.phase or "it has not sent the run's end")

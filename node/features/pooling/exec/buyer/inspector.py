@@ -80,7 +80,7 @@ class Inspector:
         except InvalidBytes:
             return "the partner's response cannot be read"
         if isinstance(response, Refusal):
-            return "the partner's release is too old, or it does not serve this account"
+            return "the partner does not serve this account"
         return response
 
 

@@ -24,6 +24,7 @@ from econode.exec.run.remote_command import encode_purchase
 from econode.formats.commands import messages
 from econode.formats.commands.messages import OFFSET_PAST_LOG_END, WARE, Order, Poll, Progress
 from econode.formats.commands.queue_messages import Withdraw, Withdrawn
+from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.states import RunState
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import JobCommand
@@ -233,7 +234,8 @@ class Mover:
             if bid is None or bid.obstacle:
                 raise seller.make_problem(bid.obstacle if bid else "it does not bid")
             spare = standby.spares[move.seller]
-            order = replace(_read_order(spare), rate=round(1_000 * bid.rate))
+            # An earlier release may have stored the order, but this node is its buyer now.
+            order = replace(_read_order(spare), rate=round(1_000 * bid.rate), revision=REVISION)
             budget = job.record.order.budget
             data, limit_ms = encode_purchase(
                 order, spare.cores or bid.cores, spare.memory_bytes, budget

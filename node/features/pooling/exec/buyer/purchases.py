@@ -171,7 +171,7 @@ class CommandPurchases:
         with trio.move_on_after(_LOG_TIMEOUT_SECONDS), suppress(Problem, InvalidBytes):
             response = await self._node.services[Channel].ask(run.seller, run.job, request)
             progress: Progress = messages.decode(response, Progress)
-            return progress.read_outcome()
+            return progress.outcome
         return None
 
     async def buy(self, purchase: Purchase) -> list[bytes]:

@@ -55,7 +55,7 @@ class QueueViews:
         except InvalidBytes:
             return "its answer cannot be read"
         if isinstance(response, Refusal):
-            return "it does not serve this account, or its release is too old to show its queue"
+            return "it does not serve this account"
         return response
 
     # --- for the local API ------------------------------------------------------------------------

@@ -55,8 +55,7 @@ _POLLS_AT_ONCE = 32
 
 
 def make_key(sweep: SweepRecord) -> Key:
-    """Attended sweeps have a kind of their own, since release 0.5.0 takes each "sweep" for a
-    detached one, and an owner may go back to it."""
+    """The key under which a sweep is stored."""
     return "attended" if sweep.is_attended else "sweep", b"", sweep.job
 
 
@@ -194,7 +193,8 @@ class Shepherd:
         return await self._poll_each(array, runs) if isinstance(response, Refusal) else None
 
     async def _poll_each(self, array: Array, runs: tuple[bytes, ...]) -> list[RunStatus]:
-        """Survey a seller of release 0.5.0. It does not say whether a failed run had begun."""
+        """Without this, a stored sweep would never get its results from a seller of release 0.5.0.
+        That knows no `Survey`, and does not say whether a failed run had begun."""
         statuses = [RunStatus(RunState.QUEUED)] * len(runs)
 
         async def poll(first: int) -> None:
@@ -204,7 +204,7 @@ class Shepherd:
                     return
                 if not progress.is_known:
                     statuses[position] = RunStatus()
-                elif outcome := progress.read_outcome():
+                elif outcome := progress.outcome:
                     begun = msgspec.structs.replace(outcome, has_begun=True)
                     statuses[position] = RunStatus(RunState.ENDED, begun)
 

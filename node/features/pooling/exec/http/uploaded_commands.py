@@ -23,7 +23,7 @@ from econode.exec.pack.environment import Environment
 from econode.exec.pack.includes import read_time_zone, read_zone_rule
 from econode.exec.place.auction import Ranking, Ties
 from econode.exec.place.refusals import explain_no_seller
-from econode.exec.place.vetting import Need, read_target, vet_seller
+from econode.exec.place.vetting import read_target, vet_seller
 from econode.exec.run.orders import Site, Zone, count_cores_to_buy, make_order
 from econode.exec.run.remote_command import encode_purchase
 from econode.formats.commands.messages import (
@@ -141,7 +141,7 @@ class CommandOrders:
         site = Site(path, Environment(tools=tools), _choose_zone(options.variables))
         fields = {"manifests": (recipe,), "follows": bool(options.after)}
         order = make_order(options, job.record.id, bid, terms, site, options.argv, {}, **fields)
-        cores = count_cores_to_buy(options, bid, terms)
+        cores = count_cores_to_buy(options, bid)
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)
         run = secrets.token_bytes(16)
         attempt = job.record.order.run
@@ -187,7 +187,7 @@ class CommandOrders:
             if refusal.cause != RefusalCause.NO_PROGRAM:
                 raise
             raise seller.make_problem(explain_missing(program, suggest_option(program))) from None
-        if objection := vet_seller(options, bid, terms, [Need("this route", "has_queue")]):
+        if objection := vet_seller(options, bid, terms):
             raise seller.make_problem(*objection)
         target = read_target(bid.machine, terms)
         solve = partial(solve_tools, options.tools, target)

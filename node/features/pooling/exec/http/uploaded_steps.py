@@ -7,8 +7,8 @@ from contextlib import ExitStack
 import trio
 
 from econode.exec import transfer
+from econode.exec.place.vetting import vet_release
 from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Done
-from econode.formats.commands.revisions import SellerAbilities
 from econode.formats.commands.steps import FeedStep, PollStep, Signal, StartStep, StepProgress
 from node.features.calls.calls.market import replace_unprintable
 from node.features.pooling.exec.buyer.asked_seller import AskedSeller
@@ -34,25 +34,22 @@ class CommandSteps:
         self._jobs = node.services[Jobs]
         self._threads = trio.CapacityLimiter(4)
 
-    async def _find(self, prefix: str) -> tuple[AskedSeller, bytes, SellerAbilities]:
+    async def _find(self, prefix: str) -> tuple[AskedSeller, bytes]:
         seller, command = self._results.find(prefix)
         progress = await poll_paid(seller, command, OFFSET_PAST_LOG_END)
-        if not (abilities := SellerAbilities.from_revision(progress.revision)).takes_steps:
-            raise seller.make_problem("its release is too old for steps; its owner can upgrade")
+        if objection := vet_release(progress.revision):
+            raise seller.make_problem(*objection)
         if progress.outcome is not None:
             reason = self._jobs.get_own(prefix).describe(read_clock_ms()).reason
             reason = replace_unprintable(reason or progress.outcome.failure)
             detail = f"this job has ended: {reason}".removesuffix(": ")
             remedy = "GET /v1/jobs/ID/output has its log, and /files its files"
             raise Problem("not-running", detail, remedy=remedy, status=409)
-        return seller, bytes.fromhex(command.run), abilities
+        return seller, bytes.fromhex(command.run)
 
     async def start(self, prefix: str, order: StepOrder) -> StepOutput:
         """Return once the step has started. Under one idempotency key, it starts only once."""
-        seller, run, abilities = await self._find(prefix)
-        if order.archive and order.files and not abilities.heeds_named_edits:
-            remedy = "send `archive` and `files` in two steps"
-            raise seller.make_problem("its release could skip some of `files`", remedy)
+        seller, run = await self._find(prefix)
         key = asked.key if (asked := ASKED.get()) else secrets.token_hex()
         digest = hashlib.sha256(ascii((run, key, order)).encode()).digest()
         request = StartStep(
@@ -98,7 +95,7 @@ class CommandSteps:
         return _describe(poll.step, offset, await seller.request(poll, StepProgress))
 
     async def kill(self, prefix: str, step: str) -> None:
-        seller, run, _ = await self._find(prefix)
+        seller, run = await self._find(prefix)
         request = Signal(run, int(step, 16), secrets.randbits(60), "SIGKILL")
         if not (await seller.request(request, Done)).is_taken:
             raise Problem("not-running", "this step is unknown, or its job is frozen", status=409)

@@ -22,7 +22,6 @@ from econode.formats.commands.messages import (
     PhaseKind,
 )
 from econode.formats.commands.queue_messages import Member
-from econode.formats.commands.revisions import BuyerAbilities
 from econode.selling.calling import RunFailed
 from econode.text.quantities import format_count
 from identity.errors import InvalidBytes
@@ -138,7 +137,7 @@ class CommandRunner:
             order = await self._read_order(sale, attempt.run)
             if order.has_terminal and not find_setsid():
                 return Outcome(failure="it lacks the program setsid, which a terminal needs")
-            if order.idle_s and not (_is_interactive(order) and find_setsid()):
+            if order.idle_s and not (order.is_whole_job and find_setsid()):
                 return Outcome(failure="it lacks the program setsid, which a workspace needs")
             attempt.run.record.is_workspace = bool(order.idle_s)
             attempt.time_limit_s = min(order.time_limit_s or inf, self.time_limit_s or inf)
@@ -262,7 +261,7 @@ class CommandRunner:
             memory_bytes=memory_bytes or limits.memory_bytes,
             disk_bytes=0,
             has_terminal=order.has_terminal,
-            takes_shells=_is_interactive(order) and bool(find_setsid()),
+            takes_shells=order.is_whole_job and bool(find_setsid()),
             is_workspace=bool(order.idle_s),
             watched_environment=prepared.mounts if order.is_checked else None,
             limits=replace(limits, wall_s=inf),  # the attempt enforces the time limit
@@ -313,7 +312,7 @@ class CommandRunner:
                 if order.is_whole_job:
                     serve = partial(self._steps.serve, run, order, container)
                     nursery.start_soon(serve, spec.disk_bytes, turn.read_clock_s)
-                if _is_interactive(order) and not (order.has_forwarded_ports or order.idle_s):
+                if order.is_whole_job and not (order.has_forwarded_ports or order.idle_s):
                     nursery.start_soon(_name_first_port, run, container)
                 with streams.scope, attempt.control(container):
                     try:
@@ -333,8 +332,7 @@ class CommandRunner:
             conditions=await _describe_conditions(run, order, spec, container),
             ended_programs=tuple(names[:LEFTOVER_NAMES_MAX]),
         )
-        buyer = BuyerAbilities.from_revision(order.revision)
-        if names and not (buyer.names_ended_programs and order.is_whole_job):
+        if names and not order.is_whole_job:
             run.warn(outcome.describe_ended_programs())
         return outcome
 
@@ -371,12 +369,7 @@ def count_promised_gpus(order: Order) -> int:
     """The GPUs without which an order must not run."""
     if order.gpus is not None:
         return order.gpus
-    return int(BuyerAbilities.from_revision(order.revision).declines_gpus)
-
-
-def _is_interactive(order: Order) -> bool:
-    """Whether its buyer could open a shell or a port."""
-    return BuyerAbilities.from_revision(order.revision).opens_streams and order.is_whole_job
+    return int(order.revision > 0)  # a stored order of release 0.4.0 could not decline a GPU
 
 
 async def _name_first_port(run: HostedRun, container: Container) -> None:

@@ -10,7 +10,6 @@ import trio
 from econode.formats.commands.container_paths import HOME
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, is_valid_path
 from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
-from econode.formats.commands.revisions import BuyerAbilities
 from identity.errors import InvalidSchema
 from node.containers.image_homes import is_filled
 from node.containers.spec import BuyerSystem, Mount
@@ -119,9 +118,6 @@ class Workspace:
         def is_taken(folder: str) -> bool:
             return folder == home or bool(image and is_filled(image, folder))
 
-        if not BuyerAbilities.from_revision(order.revision).manages_outside_files:
-            yield []
-            return
         try:
             mounts = create_surroundings(self._command.surroundings, order.path, is_taken)
             caches = self._space.caches

@@ -8,7 +8,6 @@ import signal
 import trio
 from msgspec.structs import replace
 
-from econode.environments.program_packages import explain_missing, suggest_option
 from econode.formats.commands import messages
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, split_keys
@@ -190,9 +189,7 @@ class CommandServer:
             return Refusal(obstacle[:2_000])
         if can_start(probe.environment, program):
             return None
-        # Buyers before revision 6 show this advice. Later ones give their own.
-        advised = explain_missing(program, suggest_option(program))
-        return Refusal(str(advised)[:2_000], RefusalCause.NO_PROGRAM)
+        return Refusal(f"the seller has no program {program!r}"[:2_000], RefusalCause.NO_PROGRAM)
 
     async def _handle_download(self, buyer: bytes, request: Get) -> bytes:
         space = self._storage.spaces.get(buyer)

@@ -13,7 +13,7 @@ from econode.formats.commands import manifest, messages
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.messages import WARE, Order, Outcome
 from econode.formats.commands.queue_messages import NAME_CHARS_MAX, NO_BID, RESERVE, Add
-from econode.formats.commands.revisions import BuyerAbilities
+from econode.formats.commands.revisions import REVISION_MIN, TOO_OLD
 from econode.formats.direct_packs import Head, decode_input
 from econode.formats.pack_format import InvalidPack
 from econode.text.json_text import name_command
@@ -132,8 +132,11 @@ class CommandSales(StoredWare):
         work.data = b""  # from now on it is on disk
         order: Order = messages.decode(data, Order)
         _check_order(order)
-        if BuyerAbilities.from_revision(order.revision).renews_tab:
-            call.hold_tab()
+        if order.revision < REVISION_MIN:
+            raise CallFailed(
+                "failed", f"your own machine {TOO_OLD}; upgrade it, and restart its node"
+            )
+        call.hold_tab()
         record = self._make_record(call, head, order)
         if refusal := self._find_refusal(work.buyer, order, record):
             raise CallFailed("failed", refusal)
@@ -214,7 +217,7 @@ class CommandSales(StoredWare):
             may_retry=order.may_retry,
             is_array=order.is_array,
             is_bulk=order.is_one_of_many,
-            may_pause=order.is_array and BuyerAbilities.from_revision(order.revision).heeds_pauses,
+            may_pause=order.is_array,
             awaits_recovery=order.awaits_recovery,
             wait=Wait() if order.follows else None,
         )

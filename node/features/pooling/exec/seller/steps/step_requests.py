@@ -13,7 +13,6 @@ from msgspec.structs import replace
 
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.messages import Done, Order, Outcome
-from econode.formats.commands.revisions import BuyerAbilities
 from econode.formats.commands.states import RunState
 from econode.formats.commands.steps import (
     CONFLICTS_MAX,
@@ -340,9 +339,6 @@ async def _explain_end(run: HostedRun, ending: str = "") -> str:
 async def _explain_step(host: _Host, step: HostedStep) -> None:
     """Add to an ended step's notice why Econode has ended it, or other processes."""
     remark, failure = host.explain_kills(step), ""
-    if remark and not BuyerAbilities.from_revision(host.order.revision).reads_remarks:
-        with suppress(OSError):  # the disk is full
-            host.run.warn(remark)
     shells = host.container.shells
     has_lost_shell = bool(host.order.idle_s and shells and shells.is_over)
     if step.exit_code == _KILLED and (host.container.is_killed or has_lost_shell):

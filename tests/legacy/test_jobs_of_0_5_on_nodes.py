@@ -1,13 +1,12 @@
 """Sweeps and queued jobs of release 0.5.0 outlast the upgrade of their buyer and their seller."""
 
 import os
-import re
 
 import pytest
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, open_old_pair
+from tests.legacy.pairs import PARTNERS, find_job, open_old_pair
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
@@ -19,27 +18,6 @@ def pair(tmp_path):
         yield pair
 
 
-def sweep(pair, buyer, names, script, *options, code=0):
-    (pair.projects[buyer] / "inputs").write_text("\n".join(names))
-    words = "exec", "-y", "--each", "inputs", *options, "--", "sh", "-c", script
-    return pair.run(buyer, *words, code=code)
-
-
-def find_job(text):
-    return re.search(r"job (\w{12})", text)[1]
-
-
-def trade_both_ways(pair):
-    for buyer in PARTNERS:
-        partner = pair.type(PARTNERS[buyer], "id")["peer_id"]
-        sweep(pair, buyer, "pq", "echo $0 >$0.csv", "--on", partner)
-        job = find_job(sweep(pair, buyer, "rs", "echo $0 | tee $0.csv; [ $0 = r ]", "--detach"))
-        pair.run(buyer, "job", "wait", job, code=1)
-        assert "s\n" in pair.run(buyer, "job", "logs", job)
-        assert "failed: s: exit code 1" in pair.run(buyer, "job", "fetch", job)
-        assert [pair.read(buyer, f"{name}.csv") for name in "pqr"] == ["p\n", "q\n", "r\n"]
-
-
 def test_unfinished_work_outlasts_each_sides_upgrade(pair):
     """Each node buys and sells, so the first upgrade meets an old buyer and an old seller."""
     gates = Gates(pair.folder)
@@ -48,7 +26,7 @@ def test_unfinished_work_outlasts_each_sides_upgrade(pair):
         cores = pair.get(seller, "queue")["own"]["cores"]
         names = [f"{buyer}{number}" for number in range(4)]
         options = "--detach", "--retry", "--cores", str(cores)
-        jobs[buyer] = [find_job(sweep(pair, buyer, names, SCRIPT, *options))]
+        jobs[buyer] = [find_job(pair.sweep(buyer, names, SCRIPT, *options))]
         wait_until(lambda buyer=buyer: gates.list_waiting(f"{buyer}0"), "the first start", 60)
         gates.open(f"{buyer}0")
         wait_until(lambda buyer=buyer: gates.list_waiting(f"{buyer}1"), "the second start", 60)
@@ -85,9 +63,9 @@ def test_stored_chunks_caches_and_held_results_are_used_after_the_upgrade(pair):
 
     for name in ("bob", "ann"):
         pair.restart_as_new(name)
-        script = "cat ~/.cache/note model.pt; wc -c <large.dat"
-        printed = pair.run("ann", "exec", "-y", "--", "sh", "-c", script)
-        assert printed.startswith(f"cached\nweights\n{4 << 20}\n")
+    script = "cat ~/.cache/note model.pt; wc -c <large.dat"
+    printed = pair.run("ann", "exec", "-y", "--", "sh", "-c", script)
+    assert printed.startswith(f"cached\nweights\n{4 << 20}\n")
     assert list((pair.folder / "bob").glob("commands/*/*-packs/*")) == []  # nothing was sent again
 
     (copy,) = (pair.folder / "bob").glob("commands/*/checkouts/*/a.txt")
@@ -98,22 +76,13 @@ def test_stored_chunks_caches_and_held_results_are_used_after_the_upgrade(pair):
     assert pair.read("ann", "model.pt") == "weights\n"
 
 
-def test_the_releases_trade_sweeps_both_ways(pair):
-    pair.restart_as_new("bob")
-    trade_both_ways(pair)
-    first = pair.detach("bob", "echo 1 >first.csv")
-    after = "exec", "-y", "--detach", "--after", first, "cp", "first.csv", "second.csv"
-    assert "--after" in pair.run("bob", *after, code=125)
-
-
-def test_a_new_command_works_with_its_node_before_that_is_restarted(pair):
-    job = find_job(sweep(pair, "ann", "ab", "echo $0 | tee $0.csv", "--detach"))
-    pair.releases["ann"] = ROOT
-    pair.wait_done("ann", job)
-    assert "a\n" in pair.run("ann", "job", "logs", job)
-    pair.run("ann", "job", "show", job)
+def test_a_stored_sweep_is_fetched_from_a_seller_that_has_not_upgraded(pair):
+    gates = Gates(pair.folder)
+    job = find_job(pair.sweep("ann", "pq", SCRIPT, "--detach"))
+    wait_until(lambda: gates.list_waiting("p"), "the first start", 60)
+    pair.restart_as_new("ann")
+    wait_until(
+        lambda: gates.open() or pair.get("ann", f"jobs/{job}")["state"] != "running", "the end", 120
+    )
     assert "2 of 2 done" in pair.run("ann", "job", "fetch", job)
-    job = find_job(sweep(pair, "ann", "cd", "echo $0 >$0.csv", "--detach"))
-    pair.wait_done("ann", job)
-    assert "2 of 2 done" in pair.run("ann", "job", "fetch", job)
-    assert "restart" in sweep(pair, "ann", "ef", "true", code=125)
+    assert [pair.read("ann", f"{name}.txt") for name in "pq"] == ["ok\n"] * 2

@@ -1,17 +1,17 @@
-"""A pair of release 0.6.0 upgrades one node at a time, goes back, and loses no work."""
+"""A pair of release 0.6.0 upgrades one node at a time, and loses no work."""
 
 import os
+import re
 
 import pytest
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.containers.images import make_system, pack_tree, write_layout
-from tests.features.exec.test_sweep_upgrades_on_nodes import find_job, sweep
-from tests.features.runs.test_releases_on_nodes import PARTNERS, ROOT, open_old_pair
+from tests.legacy.pairs import PARTNERS, TOO_OLD, find_job, open_old_pair
 from tests.waiting import wait_until
 
-pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.timeout(600)
 
 
 @pytest.fixture
@@ -20,7 +20,31 @@ def pair(tmp_path):
         yield pair
 
 
-def test_the_releases_send_large_folders_both_ways_and_use_their_stores(pair):
+def test_a_new_command_is_refused_by_name_and_a_detached_one_is_still_fetched(pair):
+    jobs = {name: pair.detach(name, "echo logged; cp a.txt before.csv") for name in PARTNERS}
+    for name, job in jobs.items():
+        pair.wait_done(name, job)
+    pair.restart_as_new("bob")
+    pair.run("bob", "name", "set", "annas-box", pair.type("ann", "id")["peer_id"])
+    paid = {name: pair.get(name, f"jobs/{job}")["paid"] for name, job in jobs.items()}
+
+    for words in (["true"], ["--detach", "true"], ["--detach", "--each", "*.txt", "true"]):
+        refusal = pair.run("bob", "exec", "-y", *words, code=125)
+        assert re.search(rf"annas-box.*: it {TOO_OLD}", refusal), refusal
+        assert "upgrade" in refusal
+        refusal = pair.run("ann", "exec", "-y", *words, code=125)
+        assert f"your own machine {TOO_OLD}; upgrade it" in refusal
+
+    for name, job in jobs.items():
+        assert "logged" in pair.run(name, "job", "logs", job)
+        pair.run(name, "job", "fetch", job)
+        assert pair.read(name, "before.csv") == "a"
+        assert sum(each["paid"] for each in pair.get(name, "jobs")["jobs"]) == paid[name]
+    assert "has deleted" in pair.run("bob", "exec", "--forget")
+
+
+@pytest.mark.full
+def test_large_folders_stay_in_the_stores(pair):
     def copy_large_file():
         for buyer in PARTNERS:
             pair.run(buyer, "exec", "-y", "cp", "large.dat", "copy.dat")
@@ -28,38 +52,33 @@ def test_the_releases_send_large_folders_both_ways_and_use_their_stores(pair):
             assert copy.read_bytes() == original.read_bytes()
             copy.unlink()
 
-    def renew():
-        for project in pair.projects.values():
-            (project / "large.dat").write_bytes(os.urandom(20 << 20))
-
     def count_stored():
         return sum(x.stat().st_size for x in pair.folder.glob("*/commands/*/*-packs/*"))
 
-    old = pair.releases["bob"]
-    renew()
+    for project in pair.projects.values():
+        (project / "large.dat").write_bytes(os.urandom(20 << 20))
     copy_large_file()
-    for name, release in (("bob", ROOT), ("ann", ROOT), ("bob", old), ("ann", old)):
-        stored = count_stored()
-        pair.restart_as(name, release)
-        copy_large_file()
-        assert count_stored() == stored > 40 << 20
-        renew()
-        copy_large_file()
+    stored = count_stored()
+    for name in PARTNERS:
+        pair.restart_as_new(name)
+    copy_large_file()
+    assert count_stored() == stored > 40 << 20
 
 
+@pytest.mark.full
 @pytest.mark.parametrize("order", [("ann", "bob"), ("bob", "ann")])
 def test_a_chain_a_sweep_an_image_and_held_results_outlast_the_upgrade(pair, tmp_path, order):
     def read_in_image():
         words = "exec", "-y", "--image", str(image), "cat", "model.pt"
         assert pair.run("ann", *words).startswith("weights\n")
 
-    gates, old = Gates(pair.folder), pair.releases["ann"]
+    gates = Gates(pair.folder)
     (tmp_path / "tree").mkdir()
     image = write_layout(tmp_path / "image", pack_tree(make_system(tmp_path / "tree", "sh cat")))
     held = find_job(pair.run("ann", "exec", "-y", "--", "sh", "-c", "echo weights >model.pt"))
     read_in_image()
     cores = str(pair.get("bob", "queue")["own"]["cores"])
-    swept = find_job(sweep(pair, "ann", "pqr", SCRIPT, "--detach", "--retry", "--cores", cores))
+    swept = find_job(pair.sweep("ann", "pqr", SCRIPT, "--detach", "--retry", "--cores", cores))
     words = "--detach", "--after", swept, "--", "sh", "-c", "cat [pqr].txt >>all.csv"
     follower = pair.run("ann", "exec", "-y", *words)[:12]
     wait_until(lambda: gates.open("p") or gates.list_waiting("q"), "the second start", 60)
@@ -76,9 +95,5 @@ def test_a_chain_a_sweep_an_image_and_held_results_outlast_the_upgrade(pair, tmp
     assert pair.read("ann", "all.csv") == "ok\n" * 3
     assert gates.count_starts("p").total() <= 1
     read_in_image()
-
-    for name in order:
-        pair.restart_as(name, old)
-        read_in_image()
     pair.run("ann", "job", "fetch", held, "--accept")
     assert pair.read("ann", "model.pt") == "weights\n"

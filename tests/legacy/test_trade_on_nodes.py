@@ -1,0 +1,84 @@
+"""A node of release 0.7.0 and one of today's buy from each other. Each types its own release."""
+
+from contextlib import ExitStack
+
+import httpx
+import pytest
+
+from devnet.processes import stop_all
+from node.home.folder import Home
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.models import servers
+from tests.features.models.owners import list_models
+from tests.features.native.seller import needs_landlock
+from tests.legacy.pairs import PARTNERS, find_job, open_old_pair
+from tests.waiting import wait_until
+
+FUNCTION = """\
+import econode
+with econode.Executor(local=0) as pool:
+    print(sum(pool.map(abs, range(-20, 0))))
+"""
+TASK_AND_CALL = """\
+import sys, econode
+with econode.connect() as node:
+    print(node.run(sys.argv[1], "a b").decode().strip(), node.call(sys.argv[1], "a b c").decode())
+"""
+both_ways = pytest.mark.parametrize("buyer", PARTNERS)
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    """Ann's node is of 0.7.0, and Bob's has been upgraded."""
+    with open_old_pair(tmp_path_factory.mktemp("releases"), "f3abfa11") as pair:
+        pair.restart_as_new("bob")
+        yield pair
+
+
+def serve(pair, stack, seller, *words):
+    pair.environment["PYTHONPATH"] = str(pair.releases[seller])
+    pair.serve(seller, *words)
+    stack.callback(lambda: stop_all([pair.sellers.pop(seller)]))
+
+
+@both_ways
+def test_a_command(pair, buyer):
+    pair.run(buyer, "exec", "-y", "cp", "a.txt", "plain.csv")
+    job = find_job(pair.sweep(buyer, "pq", "echo $0 >$0.csv", "--detach"))
+    pair.wait_done(buyer, job)
+    pair.run(buyer, "job", "fetch", job)
+    assert [pair.read(buyer, f"{x}.csv") for x in ("plain", "p", "q")] == ["a", "p\n", "q\n"]
+    assert "has no program 'no-such'" in pair.run(buyer, "exec", "-y", "no-such", code=125)
+
+
+@both_ways
+@needs_landlock
+def test_a_function(pair, buyer):
+    assert pair.run_python(buyer, "-c", FUNCTION).startswith("210\n")
+    machines = pair.get(buyer, "jobs")["jobs"][0]["machines"]
+    assert sum(each["calls"] for each in machines if each["seller"]) >= 20
+
+
+@both_ways
+def test_a_models_answer(pair, buyer):
+    with ExitStack() as stack:
+        server = stack.enter_context(servers.serving(servers.Plain, name := f"for-{buyer}"))
+        serve(pair, stack, PARTNERS[buyer], "--openai", server.url)
+        home = Home(pair.folder / buyer)
+        client = httpx.Client(base_url=f"{home.load_info().api_url}/openai/v1", trust_env=False)
+        client.headers["authorization"] = f"Bearer {home.token_path.read_text().strip()}"
+        stack.enter_context(client)
+        wait_until(lambda: name in list_models(client), "the model", 60)
+        asked = {"model": name, "messages": [{"role": "user", "content": "one two"}]}
+        answer = client.post("chat/completions", json=asked, timeout=60).json()
+    assert answer["choices"][0]["message"]["content"] == " one two"
+    assert answer["usage"]["cost"] > 0
+
+
+@both_ways
+def test_a_task_and_a_call(pair, buyer):
+    seller, name = PARTNERS[buyer], f"words-for-{buyer}"
+    with ExitStack() as stack:
+        serve(pair, stack, seller, "--command", "wc -w", "--name", name)
+        pair.wait_offer(buyer, name, pair.get(seller, "status")["peer_id"])
+        assert pair.run_python(buyer, "-c", TASK_AND_CALL, name).split() == ["2", "3"]
