@@ -1,23 +1,13 @@
 """Decodes text files however they were saved: with a byte order mark, in UTF-16 or UTF-32, with CR
 LF line endings, or padded with zero bytes."""
 
+import codecs
+import json
 import re
 
-MARKS = (
-    (b"\xef\xbb\xbf", "utf-8"),
-    (b"\xff\xfe\0\0", "utf-32-le"),
-    (b"\0\0\xfe\xff", "utf-32-be"),
-    (b"\xff\xfe", "utf-16-le"),
-    (b"\xfe\xff", "utf-16-be"),
-)
-_UNMARKED = (
-    (re.compile(rb"[^\0]\0\0\0", re.DOTALL), "utf-32-le"),
-    (re.compile(rb"\0\0\0[^\0]", re.DOTALL), "utf-32-be"),
-    (re.compile(rb"[^\0]\0", re.DOTALL), "utf-16-le"),
-    (re.compile(rb"\0[^\0]", re.DOTALL), "utf-16-be"),
-)
-"""Patterns that detect UTF-16 and UTF-32 without a byte order mark, from the zero bytes of the
-first character, which is assumed to be ASCII."""
+MARKS = (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE, codecs.BOM_UTF32_BE)
+"""The byte order marks. That of UTF-32 LE begins with that of UTF-16 LE."""
+_TEXT_START = re.compile(r"[\t-\r -~\xa0-\xff]{8}|[\t-\r -~\xa0-\xff]+\n")
 _CONTROLS = re.compile(r"[\x00-\x08\x0e-\x1f]")
 
 
@@ -50,25 +40,25 @@ def decode(data: bytes) -> str:
     Raises:
         NotText: The bytes are not valid in the detected encoding.
     """
-    mark, encoding = _detect_encoding(data)
-    family = encoding.removesuffix("-le").removesuffix("-be")
-    # Ignore trailing bytes that are too few for a character, and zeros that pad the file.
-    width = {"utf-8": 1, "utf-16": 2, "utf-32": 4}[family]
-    body = data[len(mark) :]
+    encoding = json.detect_encoding(data)
     try:
-        text = body[: len(body) - len(body) % width].decode(encoding)
+        text = data.decode(encoding)
     except UnicodeDecodeError as error:
-        line = data.count(b"\n", 0, error.start + len(mark)) + 1
-        raise NotText(family.upper(), line) from None
+        line = error.object[: error.start].decode(encoding, "replace").count("\n") + 1
+        raise NotText("-".join(encoding.upper().split("-")[:2]), line) from None
     return text.rstrip("\0").replace("\r\n", "\n").replace("\r", "\n")
 
 
-def _detect_encoding(data: bytes) -> tuple[bytes, str]:
-    """Return a file's byte order mark, which may be empty, and its encoding."""
-    for mark, encoding in MARKS:
-        if data.startswith(mark):
-            return mark, encoding
-    return b"", next((name for pattern, name in _UNMARKED if pattern.match(data)), "utf-8")
+def to_utf8(data: bytes) -> bytes:
+    """Convert UTF-16 and UTF-32 to UTF-8, and drop a byte order mark. Never raises.
+
+    Binary data and text in a legacy code page are returned unchanged, and so are line endings.
+    """
+    encoding = json.detect_encoding(data)
+    is_text = data.startswith(MARKS) or _TEXT_START.match(data[:32].decode(encoding, "replace"))
+    if encoding.startswith("utf-8") or not is_text:
+        return data.removeprefix(codecs.BOM_UTF8)
+    return data.decode(encoding, "replace").encode()
 
 
 def normalise_list(data: bytes) -> bytes:
@@ -80,7 +70,7 @@ def normalise_list(data: bytes) -> bytes:
         text = decode(data)
     except NotText:
         return data
-    is_unmarked_wide = b"\0" in data and not data.startswith(tuple(mark for mark, _ in MARKS))
+    is_unmarked_wide = b"\0" in data and not data.startswith(MARKS)
     if _CONTROLS.search(text) or (is_unmarked_wide and "\n" not in text):
         return data
     return text.encode()

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from econode.errors import Error, NotRunning
+from econode.plain_text import NotText, decode
 
 TOKEN_VARIABLE = "ECONODE_TOKEN"
 _FIRST_STEPS = "`econode join` (`econode up` founds a network, and `econode devnet` is a trial)"
@@ -100,8 +101,8 @@ def _read_info(home: Path) -> dict[str, Any]:
 
 def _read_token(path: Path) -> str:
     try:
-        return path.read_text(encoding="utf-8").strip()
-    except (OSError, UnicodeDecodeError) as error:
+        return decode(path.read_bytes()).strip()
+    except (OSError, NotText) as error:
         remedy = "pass token=... with the content of the node's api.token"
         raise Error(
             "no-token", f"cannot read the node's API token: {error}", str(path), remedy

@@ -19,9 +19,9 @@ from econode.client.memory_files import Draft, Imported, list_records
 from econode.client.notes import Note
 from econode.errors import Error
 from econode.node import BlockingMemory
+from econode.plain_text import to_utf8
 
 _TYPE = "note"
-_UTF8_BOM = b"\xef\xbb\xbf"
 _CONTENT_TEXT_FIELDS = ("text", "key", "thread", "speaker", "source")
 _TEXT_FIELDS = ("id", *_CONTENT_TEXT_FIELDS)
 _TIME_FIELDS = ("valid_from", "valid_until", "expires")
@@ -73,7 +73,7 @@ def is_archive(path: Path) -> bool:
     """Whether a file's first line is that of an exported note."""
     try:
         with path.open("rb") as file:
-            return file.read(64).removeprefix(_UTF8_BOM).startswith(b'{"type": "note"')
+            return to_utf8(file.read(128)).startswith(b'{"type": "note"')
     except OSError:  # e.g. a folder; reading it again later reports real errors
         return False
 

@@ -13,6 +13,8 @@ from datetime import UTC, datetime
 from pathlib import Path
 from urllib.parse import unquote
 
+from econode.plain_text import decode
+
 SUFFIXES = (".md", ".markdown")
 _WIKI_LINK = re.compile(r"\[\[([^\[\]|#\n]+?)\\?(?:[|#][^\[\]\n]*)?\]\]")
 """Captures `page` in `[[page]]`, `[[page|label]]` and `[[page#heading]]`."""
@@ -62,7 +64,7 @@ def _list_ignored(folder: Path) -> list[str]:
     with suppress(OSError, ValueError, LookupError, TypeError):
         paths += json.loads((folder / ".obsidian/app.json").read_bytes())["userIgnoreFilters"]
     with suppress(OSError, ValueError):
-        if match := _LOGSEQ_HIDDEN.search((folder / "logseq/config.edn").read_text("utf-8")):
+        if match := _LOGSEQ_HIDDEN.search(decode((folder / "logseq/config.edn").read_bytes())):
             paths += re.findall(r'"([^"]*)"', match[1])
     return [path.strip("/") for path in paths if isinstance(path, str)]
 

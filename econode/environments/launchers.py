@@ -16,6 +16,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple
 
+from econode.plain_text import decode
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.text.wording import Text, flag
@@ -264,7 +265,7 @@ def _read_activation(
     pixi: str, variables: Mapping[str, str], say: Callable[[Text], None]
 ) -> dict[str, str]:
     """The variables of the manifest's [activation.env] that may go to the seller."""
-    manifest = Path(variables["PIXI_PROJECT_MANIFEST"]).read_text(encoding="utf-8")
+    manifest = decode(Path(variables["PIXI_PROJECT_MANIFEST"]).read_bytes())
     if "activation" not in manifest:
         return {}
     environment = variables["PIXI_ENVIRONMENT_NAME"]

@@ -10,6 +10,7 @@ from packaging.markers import Marker
 from econode.environments.conda_solving import name_subdir
 from econode.environments.memo import Watch
 from econode.machine.environments import normalize
+from econode.plain_text import decode
 
 if TYPE_CHECKING:
     from rattler import RepoDataRecord
@@ -61,7 +62,8 @@ def read_uv_lock(
         watch(str(path))
         if path.is_file():
             try:
-                return _select(tomllib.loads(path.read_text()).get("package", []), home, there)
+                lock = tomllib.loads(decode(path.read_bytes()))
+                return _select(lock.get("package", []), home, there)
             except (OSError, ValueError, KeyError, TypeError, AttributeError) as error:
                 notices.append(_describe_unread(path, error))
                 break

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import msgspec
 
+from econode import plain_text
 from econode.folders import chunking
 from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp
 from econode.folders.history import History
@@ -225,7 +226,7 @@ def _take_head(pairs: Iterator[tuple[bytes, bytes]]) -> Iterator[tuple[bytes, by
 @cache
 def _identify_rules() -> bytes:
     """A digest of the code whose results the index keeps. The release's version is slow to get."""
-    modules = chunking, environment_secrets, filtering, image_files, secret_files
+    modules = chunking, environment_secrets, filtering, image_files, plain_text, secret_files
     code = b"".join(Path(str(module.__file__)).read_bytes() for module in modules)
     return hashlib.sha256(b"%d %b" % (_INDEX_FORMAT, code)).digest()
 

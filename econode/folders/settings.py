@@ -6,6 +6,7 @@ from typing import Annotated, Any
 
 import msgspec
 
+from econode.plain_text import to_utf8
 from econode.problem import Problem
 
 _Path = Annotated[str, msgspec.Meta(pattern=r"^[^\x00]+$")]
@@ -48,8 +49,6 @@ def find_settings(working_folder: Path) -> tuple[Path, Settings]:
 def _read_table(path: Path) -> Any:
     if not os.path.isfile(path):
         return None
-    from econode.project.secret_files import to_utf8  # slow to import
-
     content = to_utf8(path.read_bytes())
     is_own_file = path.name == "econode.toml"
     if not is_own_file and b"econode" not in content:

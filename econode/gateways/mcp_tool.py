@@ -23,6 +23,7 @@ from mcp import (
 from mcp.client.streamable_http import streamable_http_client
 from mcp_types import AudioContent, CallToolResult, ImageContent, TextContent, Tool
 
+from econode.plain_text import decode, to_utf8
 from econode.selling.calling import classify_message, make_timeout_failure
 from econode.selling.runs import get_control
 from econode.selling.serving import CannotServe, RunFailed
@@ -145,10 +146,9 @@ def _parse_arguments(tool: Tool, data: bytes) -> dict[str, Any]:
     """
     parameters: dict[str, Any] = tool.input_schema.get("properties", {})
     try:
-        text = data.decode()
         if [parameter.get("type") for parameter in parameters.values()] == ["string"]:
-            return dict.fromkeys(parameters, text)
-        arguments = json.loads(text)
+            return dict.fromkeys(parameters, to_utf8(data).decode())
+        arguments = json.loads(decode(data))
     except ValueError:
         arguments = None
     if isinstance(arguments, dict):

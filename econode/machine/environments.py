@@ -7,7 +7,6 @@ A seller runs a buyer's Python function by the capability (kind of task) `native
 that it builds from the lock.
 """
 
-import codecs
 import hashlib
 import json
 import os
@@ -25,6 +24,7 @@ from urllib.parse import unquote, urlsplit
 from econode.errors import Error
 from econode.machine import package_index
 from econode.machine.cache_folder import find_cache
+from econode.plain_text import to_utf8
 
 CAPABILITY_NUMBER = 3
 """The last part of the version of the capability `native`. Raise it with each change of the
@@ -363,9 +363,7 @@ def read_requirements(path: str | os.PathLike[str]) -> list[str]:
 
 def _read_file(path: Path, seen: set[str]) -> Iterator[str]:
     try:
-        data = path.read_bytes()
-        is_utf16 = data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
-        lines = data.decode("utf-16" if is_utf16 else "utf-8-sig", "replace").splitlines()
+        lines = to_utf8(path.read_bytes()).decode(errors="replace").splitlines()
     except (OSError, ValueError) as error:
         detail = f"the requirements file cannot be read: {getattr(error, 'strerror', error)}"
         raise Error("invalid-requirement", detail, str(path), "check its path") from None

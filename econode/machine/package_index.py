@@ -14,6 +14,7 @@ from typing import Any
 
 from econode.errors import Error
 from econode.machine import platforms
+from econode.plain_text import NotText, decode
 
 PYTHON = "{}.{}".format(*sys.version_info)
 FULL_PYTHON = "{}.{}.{}".format(*sys.version_info)
@@ -141,7 +142,7 @@ def read_uv_settings() -> list[tuple[Path, dict[str, Any]]]:
         if not (config_file or os.path.isfile(path)):
             continue
         try:
-            settings = tomllib.loads(path.read_text())
+            settings = tomllib.loads(decode(path.read_bytes()))
             tables += [(path.parent, dict(settings.get("pip", {}))), (path.parent, settings)]
         except (OSError, ValueError, TypeError) as error:
             detail = f"uv's settings in {path} cannot be read: {error}"
@@ -157,11 +158,13 @@ def _read_pip_settings() -> dict[str, str]:
     if config_file := os.environ.get("PIP_CONFIG_FILE"):
         paths = [] if config_file == os.devnull else [*paths, Path(config_file)]
     parser = configparser.RawConfigParser()
-    try:
-        parser.read(paths)
-    except (configparser.Error, UnicodeError) as error:
-        detail = f"pip's settings cannot be read: {str(error).splitlines()[0]}"
-        raise Error("invalid-config", detail, remedy="see `pip config debug`") from None
+    for path in paths:
+        try:
+            with suppress(OSError):  # pip skips a file that it cannot open
+                parser.read_string(decode(path.read_bytes()), str(path))
+        except (configparser.Error, NotText) as error:
+            detail = f"pip's settings cannot be read: {str(error).splitlines()[0]}"
+            raise Error("invalid-config", detail, str(path), "see `pip config debug`") from None
     sections = filter(parser.has_section, ("global", "install"))
     pairs = [pair for section in sections for pair in parser.items(section)]
     pairs += [

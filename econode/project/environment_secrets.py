@@ -11,7 +11,8 @@ import re
 from collections.abc import Collection, Mapping
 from typing import NamedTuple
 
-from econode.project.secret_files import holds_key, list_weak_matches, to_utf8
+from econode.plain_text import to_utf8
+from econode.project.secret_files import holds_key, list_weak_matches
 
 _SECRET_NAME = re.compile(
     r"(KEY|TOKEN|SECRET|PASS|PASSWD|PASSWORD|PASSPHRASE|_PWD|CREDENTIAL|AUTH|DSN|COOKIE)S?(_|$)"

@@ -7,7 +7,7 @@ from functools import lru_cache
 from typing import NamedTuple
 
 from econode.errors import Error
-from econode.project.secret_files import to_utf8
+from econode.plain_text import to_utf8
 
 IGNORE_FILE = ".econodeignore"
 _INSTALLED_PACKAGES = (b"site-packages", b"dist-packages")

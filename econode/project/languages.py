@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
 from econode.formats.commands.container_paths import HOME
+from econode.plain_text import decode
 
 _CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"
 _CRATES_IO_FOLDERS = ("index.crates.io-1949cf8c6b5b557f", "index.crates.io-6f17d22bba15001f")
@@ -128,8 +129,8 @@ def _read_text(location: str) -> str:
     """The text of the file at `location`, or an empty string if no regular file is there."""
     if not os.path.isfile(location):
         return ""
-    with open(location, encoding="utf-8-sig") as file:
-        return file.read()
+    with open(location, "rb") as file:
+        return decode(file.read())
 
 
 _CARGO = Cache(

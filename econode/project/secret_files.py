@@ -7,7 +7,6 @@ number of bytes. The time is therefore linear. See docs/adr/0097-recognising-sec
 """
 
 import base64
-import codecs
 import re
 from collections import Counter
 from collections.abc import Iterator
@@ -157,22 +156,8 @@ _READABLE_WORD = compile_later(rb"[A-Z]?(?=[a-z]*[g-z])[a-z]{4,}|_[A-Z]{3,}(?![a
 _NAME_BYTES = b"abcdefghijklmnopqrstuvwxyz0123456789_.-"
 _HEADINGS = compile_later(rb"[\w \"'()/.,;\t-]++[\r\n]")
 _TABLE_BYTES = 8_192
-_WIDE_ASCII = compile_later(rb"\0?(?:[\t-~]\0){8}")
 _COLUMN_REPEATS = 5
 """An ambiguous name, such as `token`, with this many long values is a field of a data set."""
-
-
-def to_utf8(content: bytes) -> bytes:
-    """Convert UTF-16 and UTF-32 to UTF-8 and drop a byte order mark. Other content is unchanged."""
-    if content.startswith((codecs.BOM_UTF32_LE, codecs.BOM_UTF32_BE)):
-        encoding = "utf-32"
-    elif content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
-        encoding = "utf-16"
-    elif _WIDE_ASCII.match(content):  # ASCII in UTF-16, without a mark
-        encoding = "utf-16-le" if content[0] else "utf-16-be"
-    else:
-        return content.removeprefix(codecs.BOM_UTF8)
-    return content.decode(encoding, "replace").encode()
 
 
 def holds_key(text: bytes) -> bool:

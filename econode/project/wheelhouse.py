@@ -28,6 +28,7 @@ from econode.errors import Error
 from econode.machine import package_index
 from econode.machine.cache_folder import find_cache
 from econode.machine.platforms import read_glibc
+from econode.plain_text import decode
 from econode.project.filtering import Omission, judge_name
 from econode.project.ignoring import IGNORE_FILE
 
@@ -146,7 +147,7 @@ def _list_build_needs(project: Path, may_be_editable: bool) -> dict[str, str]:
     """The requirements for building a project, by name. pip keeps none of them after a build."""
     texts: tuple[str, ...] = _DEFAULT_BACKEND if (project / "setup.py").is_file() else ()
     with suppress(OSError, ValueError, TypeError, KeyError, RecursionError):  # pip names the flaw
-        settings = tomllib.loads((project / "pyproject.toml").read_text(encoding="utf-8"))
+        settings = tomllib.loads(decode((project / "pyproject.toml").read_bytes()))
         texts = _DEFAULT_BACKEND if "project" in settings else texts
         texts = tuple(map(str, settings["build-system"]["requires"]))
     needs = {_normalize(x[1]): x[0] for x in map(_REQUIREMENT.fullmatch, texts) if x}

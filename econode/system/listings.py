@@ -60,6 +60,7 @@ def _identify_rules() -> str:
     package = Path(__file__).parent
     searches = ("secret_files.py", "environment_secrets.py", "filtering.py", "file_kinds.py")
     paths = [*sorted(package.glob("*.py")), *(package.parent / "project" / x for x in searches)]
+    paths.append(package.parent / "plain_text.py")
     return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
 
 

@@ -7,11 +7,12 @@ counts only in settings, data and the programs of a `bin` folder, and not in a l
 import os
 import re
 
+from econode.plain_text import to_utf8
 from econode.project.environment_secrets import Secrets
 from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import is_key_file
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
-from econode.project.secret_files import holds_key, list_weak_matches, to_utf8
+from econode.project.secret_files import holds_key, list_weak_matches
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 
@@ -50,7 +51,7 @@ def holds_secret(location: bytes, head: bytes, secrets: Secrets) -> bool:
     if head.startswith(_COMPILED):
         return False
     text = to_utf8(head)
-    if holds_key(text):
+    if holds_key(text) or (text != head and holds_key(head)):  # it may only seem to be UTF-16
         return True
     is_of_library = is_code and not folder.endswith((b"/bin", b"/sbin"))
     if is_of_library or name.endswith(_PAGES) or b"\0" in text:

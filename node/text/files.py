@@ -72,10 +72,9 @@ def explain_binary(data: bytes, message: str) -> str:
     Detects a file that an editor or a shell corrupted by saving it as text: that leaves a byte
     order mark, CR LF line ends or replacement characters.
     """
-    has_bom = any(data.startswith(mark) for mark, _ in MARKS)
     line_ends = data.count(b"\n")
     has_only_crlf = line_ends >= _LINE_ENDS_MIN and data.count(b"\r\n") == line_ends
-    if has_bom or has_only_crlf or _REPLACEMENT_CHARACTER in data[:LOOKED_AT_BYTES]:
+    if data.startswith(MARKS) or has_only_crlf or _REPLACEMENT_CHARACTER in data[:LOOKED_AT_BYTES]:
         return "the file was opened and saved as text, which corrupts it: copy the original file"
     if not data:
         return "the file is empty"

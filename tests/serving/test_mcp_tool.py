@@ -6,10 +6,10 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 
 import pytest
-from mcp_types import CallToolResult, TextContent
+from mcp_types import CallToolResult, TextContent, Tool
 
 from devnet.manifest import choose_ports
-from econode.gateways.mcp_tool import McpTool, _encode_result
+from econode.gateways.mcp_tool import McpTool, _encode_result, _parse_arguments
 from econode.selling.serving import RunFailed
 from node.maintenance.doctor_network import try_connect
 from tests.waiting import wait_until
@@ -34,6 +34,16 @@ def test_one_text_is_passed_as_it_is_and_others_as_json():
         with pytest.raises(RunFailed, match="validation error") as failed:
             tool.run(b'{"a": "two", "b": 3}')
         assert (failed.value.reason, failed.value.is_passing) == ("crashed", False)
+
+
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-16-le", "utf-16-be"])
+def test_an_input_may_have_a_byte_order_mark(encoding):
+    def parse(kind, text):
+        tool = Tool(name="a", input_schema={"type": "object", "properties": {"a": {"type": kind}}})
+        return _parse_arguments(tool, f"\ufeff{text}".encode(encoding))
+
+    assert parse("string", "é\r\n") == {"a": "é\r\n"}
+    assert parse("integer", '{"a": 1}\r\n') == {"a": 1}
 
 
 def test_a_server_that_ended_is_started_again():

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from econode.exec.inputs.placeholders import NO_COLUMNS, list_braced_words
 from econode.exec.inputs.tables import COLUMN_NUMBER, Row, fit_locale, parse_table, split_names
+from econode.plain_text import to_utf8
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
-from econode.project.secret_files import to_utf8
 from econode.text.wording import Text, flag
 
 _QUOTING_HINT = "put a pattern in quotes, as in " + flag("--each", "*.csv")

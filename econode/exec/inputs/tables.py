@@ -10,8 +10,8 @@ from collections import Counter
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import NamedTuple
 
+from econode.plain_text import to_utf8
 from econode.problem import Problem
-from econode.project.secret_files import to_utf8
 from econode.text.wording import Text, flag
 
 COLUMN_NUMBER = re.compile(r"[1-9][0-9]{0,8}")

@@ -133,6 +133,8 @@ def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
         "lib/b.so": "\x7fELFcorrect-horse-battery",
     }
     stays |= {"run.sh": PASSWORD, ".env": "A=1", "utf16.txt": TOKEN.encode("utf-16")}
+    starts = (b"\0\0\0\x18", b"\x01\0\x02\0", b"\xff\xfe")  # as UTF-32 and UTF-16 begin
+    stays |= {f"{x.hex()}.dat": x + b"\0" + TOKEN.encode() + b"\0" for x in starts}
     stays["lib/__pycache__/key.cpython-312.pyc"] = "compiled"
     unlisted = dict.fromkeys(("lib/libcuda.so.1", "bin/nvidia-smi", ".git/config"), "x")
     unlisted |= dict.fromkeys(("lib/python3.12/site-packages/a.py", "env/pyvenv.cfg"), "x")

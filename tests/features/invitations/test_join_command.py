@@ -78,10 +78,11 @@ def test_native_code_is_offered_only_with_its_buyers(person):
     assert not person.home.exists()
 
 
-def test_the_line_comes_from_standard_input(person):
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be"])
+def test_the_line_comes_from_standard_input(person, encoding):
     done = subprocess.run(
         [sys.executable, "-m", "node.cli", "join", "-", "--home", person.home],
-        input=write(expires_ms=1).encode(),
+        input=write(expires_ms=1).encode(encoding),
         capture_output=True,
         env=make_environment(),
         cwd=ROOT,

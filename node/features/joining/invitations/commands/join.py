@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
+from econode.plain_text import to_utf8
 from node.commands.admin.home import (
     ListenOption,
     avoid_busy_port,
@@ -173,7 +174,9 @@ def join(
     _check_roles(roles.offer, buyers, member, no_start, share)
     if service:
         _check_service(no_start)
-    typed = read_invitation(sys.stdin.read() if line == "-" else line)
+    if line == "-":
+        line = to_utf8(sys.stdin.buffer.read()).decode(errors="replace")
+    typed = read_invitation(line)
     invitation = _choose_light(typed, light, member or bool(volunteer))
     node_home = open_home(home)
     start = Start(node_home, json, service)

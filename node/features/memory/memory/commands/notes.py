@@ -340,8 +340,11 @@ def _make_selection(notes: list[str] | None, key: str | None) -> dict[str, Any]:
 
 
 def _read_text(text: str) -> str:
+    from econode.plain_text import to_utf8
+
     try:
-        return (sys.stdin.buffer.read(_STDIN_BYTES_MAX) if text == "-" else text.encode()).decode()
+        data = to_utf8(sys.stdin.buffer.read(_STDIN_BYTES_MAX)) if text == "-" else text.encode()
+        return data.decode()
     except UnicodeError:
         raise typer.BadParameter("expected a text in UTF-8, got other bytes") from None
 

@@ -4,6 +4,7 @@ from pathlib import Path
 
 import msgspec
 
+from econode.plain_text import decode
 from node.machine.files import read_bounded
 from node.problem import Problem
 
@@ -22,7 +23,7 @@ def read_questions(path: Path) -> list[Question]:
     where = f"the panel's known_answers, {path.name}"
     questions = []
     try:
-        lines = read_bounded(path, _FILE_BYTES_MAX).decode("utf-8-sig").split("\n")
+        lines = decode(read_bounded(path, _FILE_BYTES_MAX)).split("\n")
         for number, line in enumerate(lines, 1):
             where = f"the panel's known_answers, {path.name}, line {number}"
             questions += [msgspec.json.decode(line, type=Question)] if line.strip() else []
