@@ -17,10 +17,10 @@ from econode.machine import environments
 from econode.machine.machine_size import count_cores, read_memory_bytes
 from econode.pool.local.own_pool import PoolOptions
 from econode.pool.remote.market import COMMITTEE_AWAY, NO_SELLER, Market
+from econode.text.quantities import read_size
 from econode.work import Terms
 
 Packages = Sequence[str] | str | os.PathLike[str]
-_UNIT_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4}
 
 
 def check_counts(**counts: object) -> None:
@@ -123,14 +123,6 @@ def count_own_workers(needs: Mapping[str, Any] | None) -> int:
     if needs.get("labels"):
         return 0
     count = count_cores() // max(1, int(needs.get("cores", 1)))
-    if memory := _parse_size(needs.get("memory", 0)):
+    if memory := read_size(str(needs.get("memory", 0))):
         count = min(count, read_memory_bytes() // memory)
     return count
-
-
-def _parse_size(size: int | str) -> int:
-    """Parse a size such as "4GB". GB count as GiB here, which errs towards fewer workers."""
-    number = str(size).lower().rstrip("kmgtibyes ")  # the letters of units: "kib", "bytes", ...
-    unit = str(size).lower()[len(number) :].strip()[:1]
-    amount = float(number.replace(",", "").replace(" ", ""))
-    return int(amount * 1_024 ** _UNIT_EXPONENTS.get(unit, 0))
