@@ -34,6 +34,7 @@ _NUMERIC = re.compile(r"[-+$€£(]{0,2}[.,]?\d[\d.,:/'\s-]*(?:[eE][-+]?\d+)?[%�
 """Matches numbers, amounts, dates and times."""
 _NEEDS_QUOTES = re.compile(r'[,"]')
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
+_QUOTE_REMEDY = 'put the whole value in quotes, and write each quote inside it as ""'
 _SAVE_REMEDY = 'save the sheet as "CSV UTF-8", and give that file to ' + flag("--each")
 
 
@@ -97,7 +98,9 @@ def parse_table(data: bytes, source: str, keys: Collection[str]) -> list[Row]:
         delimiter = declared[2]
     else:
         delimiter = _choose_delimiter(text, source, names, notes)
-    records = _split(text, delimiter, source, notes)
+    records = _split(text, delimiter, source)
+    if delimiter == "\t":
+        _refuse_merged_rows(text, records, source)
     header, records = _take_header(records, names, notes)
     _refuse_other_case(header, records, names, source)
     if not records:
@@ -195,50 +198,12 @@ def _choose_delimiter(text: str, source: str, names: set[str], notes: list[str])
     return chosen
 
 
-def _split(text: str, delimiter: str, source: str, notes: list[str]) -> list[_Record]:
-    """The rows that hold a value. A TSV whose quotes are not CSV quoting keeps its quotes."""
-    try:
-        records = _read_records(text, delimiter, source, has_quoting=True)
-    except Problem:
-        if delimiter != "\t" or min(_count_tabs(text)) == 0:
-            raise
-    else:
-        if delimiter != "\t" or not _has_merged_rows(text, records):
-            return records
-    notes.append(
-        "the file has stray quotes, so all quotes were kept as part of the values; "
-        'to use quoting instead, enclose such values in quotes and write each inner quote as ""'
-    )
-    return _read_records(text, delimiter, source, has_quoting=False)
-
-
-def _count_tabs(text: str) -> set[int]:
-    """The distinct numbers of tabs in the lines that are not blank."""
-    return {line.count("\t") for line in text.split("\n") if line.strip()} or {0}
-
-
-def _has_merged_rows(text: str, records: Sequence[_Record]) -> bool:
-    """Whether two stray quotes have joined complete lines of a TSV into one value."""
-    if _QUOTED_TSV_FIELD.search(text):  # the file's writer uses quoting
-        return False
-    values = (value for record in records for value in record.values)
-    is_suspect = '"' in text and any("\n" in value and "\t" in value for value in values)
-    return is_suspect and len(_count_tabs(text)) == 1
-
-
-def _read_records(text: str, delimiter: str, source: str, has_quoting: bool) -> list[_Record]:
+def _split(text: str, delimiter: str, source: str) -> list[_Record]:
     """Split text by the `csv` module, dropping blank rows and spaces outside quotes."""
     if f" {delimiter}" in text or " \n" in text:  # `csv` skips only the leading spaces
         ends = re.escape(delimiter) + r"\n"
-        quoted = rf"(?<![^{ends}]) *({_QUOTED})" if has_quoting else "(?!)()"
-        text = re.sub(rf"{quoted}|(?<! ) +(?=[{ends}])", r"\1", text)
-    reader = csv.reader(
-        io.StringIO(text),
-        delimiter=delimiter,
-        quoting=csv.QUOTE_MINIMAL if has_quoting else csv.QUOTE_NONE,
-        skipinitialspace=True,
-        strict=True,
-    )
+        text = re.sub(rf"(?<![^{ends}]) *({_QUOTED})|(?<! ) +(?=[{ends}])", r"\1", text)
+    reader = csv.reader(io.StringIO(text), delimiter=delimiter, skipinitialspace=True, strict=True)
     records = []
     line = 1
     try:
@@ -251,9 +216,20 @@ def _read_records(text: str, delimiter: str, source: str, has_quoting: bool) -> 
     return records
 
 
+def _refuse_merged_rows(text: str, records: Sequence[_Record], source: str) -> None:
+    """Raise Problem if two stray quotes seem to join complete lines of a TSV into one value."""
+    if '"' not in text or _QUOTED_TSV_FIELD.search(text):  # the file's writer uses quoting
+        return
+    merged = [line for line, values in records if any("\n" in x and "\t" in x for x in values)]
+    if merged and len({line.count("\t") for line in text.split("\n") if line.strip()}) == 1:
+        cause = "expected one row on each line, got quotes that join several rows into one value"
+        remedy = f"{_QUOTE_REMEDY}; if the rows are one value, put another value in quotes too"
+        raise _invalid(f"line {merged[0]} of {source}: {cause}", remedy)
+
+
 def _explain(error: csv.Error, where: str, last_line: int) -> Problem:
     """The Problem for an error of the `csv` module in the row that begins at `where`."""
-    remedy = 'close the quote; inside a quoted value, write a quote as ""'
+    remedy = _QUOTE_REMEDY
     if "limit" in str(error):
         limit = csv.field_size_limit()
         cause = f"expected at most {limit} characters in a value, got more, or an unclosed quote"
