@@ -29,12 +29,12 @@ from devnet.orchestrator import Devnet
 from devnet.processes import build_environment
 from econode.exec.summary import Summary
 from econode.machine.cache_folder import CACHE_VARIABLE, find_cache
+from econode.machine.syncing import write_atomic
 from node.client.client import NodeClient, connect
 from node.features.calls.calls import routes as call_routes
 from node.features.calls.calls.claims import AT_ONCE_CLAIM_FEES
 from node.features.pooling.exec.routes import BIDS
 from node.features.tasks.jobs import routes as job_routes
-from node.machine.files import write_atomic
 from node.machine.installation import make_command
 from node.problem import Problem
 

@@ -4,10 +4,10 @@ import time
 from collections.abc import Iterable, Mapping
 from typing import Any
 
+from econode.machine.syncing import write_atomic
 from identity.keys import PrivateKey, compute_peer_id
 from node.home.config_file import render_config
 from node.home.folder import Home
-from node.machine.files import write_atomic
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
 

@@ -18,11 +18,11 @@ from devnet import founding
 from devnet.byzantine.extras import render_tables
 from devnet.roles import BYZANTINE, LEADERS, LYING_TARGET, Byzantine, Role, assign_roles
 from devnet.word_count import WORD_COUNT
+from econode.machine.syncing import write_atomic
 from identity import keys
 from node.home.built_in import FILE_STATS, PYTHON, WASM
 from node.home.config_file import load_config, render_table
 from node.home.folder import Home
-from node.machine.files import write_atomic
 from node.problem import Problem
 from node.scripts.prepare import can_run_scripts
 from protocols.committee import compute_faults

@@ -11,9 +11,9 @@ from pathlib import Path
 from devnet.chaos.disks import empty_disk, fill_disk
 from devnet.chaos.plan import Fault
 from devnet.processes import NodeProcess
+from econode.machine.syncing import write_atomic
 from node.home.folder import Home
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.machine.files import write_atomic
 
 CLOCK_NAME = "clock"
 CRASH = "Traceback (most recent call last)"

@@ -7,7 +7,6 @@ separately. A capability is a kind of task; some are commands that read their in
 import hashlib
 import json
 import os
-import secrets
 import socket
 import stat
 import time
@@ -23,6 +22,7 @@ from econode.client.namespace import Namespace
 from econode.client.transport import Upload
 from econode.errors import Refused
 from econode.formats.file_list import NamedFile, check_name, encode_with_files
+from econode.machine.syncing import open_atomic
 
 _PIECE_BYTES = 1 << 20
 _CONTENT_PATH = "/v1/files/content"
@@ -84,13 +84,9 @@ class AsyncFiles:
             The path.
         """
         target = Path(path)
-        temporary = target.with_name(f".{secrets.token_hex(8)}.econode-new")
-        try:
-            with temporary.open("xb") as opened:
-                await download(self._caller, file, task, opened.write)
-            return temporary.replace(target)
-        finally:
-            temporary.unlink(missing_ok=True)
+        with open_atomic(target, mode=0o666, syncs=False, is_shared=True) as opened:
+            await download(self._caller, file, task, opened.write)
+        return target
 
     async def remove(self, file: NamedFile) -> bool:
         """Delete the node's copy of a file. This needs the owner's token.

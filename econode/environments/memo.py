@@ -9,6 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
+from econode.machine.syncing import write_atomic
 
 _FORMAT = 3
 _FRESH_SECONDS = 86_400
@@ -52,9 +53,7 @@ def get_or_compute(key: object, compute: Callable[[Watch], list[str]]) -> list[s
 def _store_and_evict(path: Path, text: str) -> None:
     find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    unfinished = path.with_name(os.urandom(8).hex())
-    unfinished.write_text(text)
-    unfinished.replace(path)
+    write_atomic(path, text.encode(), syncs=False, is_shared=True)
     for other in path.parent.iterdir():
         if not _is_fresh(other):
             other.unlink()

@@ -24,6 +24,7 @@ from urllib.parse import unquote, urlsplit
 from econode.errors import Error
 from econode.machine import package_index
 from econode.machine.cache_folder import find_cache
+from econode.machine.syncing import write_atomic
 from econode.plain_text import to_utf8
 
 CAPABILITY_NUMBER = 3
@@ -202,9 +203,7 @@ def _is_fresh(path: Path) -> bool:
 def _write_cache(path: Path, data: bytes) -> None:
     find_cache().mkdir(mode=0o700, parents=True, exist_ok=True)
     path.parent.mkdir(mode=0o700, exist_ok=True)
-    with tempfile.NamedTemporaryFile(dir=path.parent, delete=False) as file:
-        file.write(data)
-    os.replace(file.name, path)
+    write_atomic(path, data, mode=0o600, syncs=False, is_shared=True)
     for other in path.parent.iterdir():
         if not _is_fresh(other):
             other.unlink()

@@ -24,6 +24,7 @@ from econode.folders.scanning import MakeMeter
 from econode.formats.commands.manifest import ENTRIES_MAX, MANIFEST_BYTES_MAX, encode_manifest
 from econode.machine.cache_folder import find_cache
 from econode.machine.machine_size import count_cores
+from econode.machine.syncing import TEMPORARY_SUFFIX, write_atomic
 from econode.problem import Problem
 from econode.system import stamps
 from econode.system.parts import Part
@@ -142,11 +143,12 @@ class PartCache:
             withheld += walk.secret
             summary = Summary(len(files), size, walk.edited, withheld, recipe, plan, walk.private)
             self._remove(self._folder.glob("*.plan"), unused_s=-1)
-            _replace(self._index, index.encode())
-            _replace(self.locate(summary), listing)
+            self._remove(self._folder.glob(f"*{TEMPORARY_SUFFIX}"), unused_s=-1)  # from a crash
+            write_atomic(self._index, index.encode())
+            write_atomic(self.locate(summary), listing)
             if walk.is_settled:
-                _replace(self._folder / plan, marshal.dumps(walk.plan))
-            _replace(self._folder / "summary", msgspec.msgpack.encode(summary))
+                write_atomic(self._folder / plan, marshal.dumps(walk.plan))
+            write_atomic(self._folder / "summary", msgspec.msgpack.encode(summary))
             self._remove_old()
         return summary
 
@@ -156,7 +158,7 @@ class PartCache:
 
         with self._lock():
             (self._folder / "summary").unlink(missing_ok=True)
-            _replace(self._index, forget_file(self._index, path))
+            write_atomic(self._index, forget_file(self._index, path))
 
     def _refuse_above(self, count: int, limit: int, unit: str) -> None:
         if count > limit:
@@ -188,12 +190,3 @@ class PartCache:
         for path in list(paths):
             if unused_s < 0 or time.time() - path.stat().st_mtime > unused_s:
                 path.unlink()
-
-
-def _replace(path: Path, content: bytes) -> None:
-    draft = path.with_name("draft")  # the caller has the lock
-    with draft.open("wb") as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)

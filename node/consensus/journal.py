@@ -12,6 +12,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
+from econode.machine.syncing import write_atomic
 from identity.errors import InvalidBytes
 from node.logger.lines import about
 from node.machine.files import PRIVATE_MODE
@@ -55,7 +56,9 @@ class Journal:
         """Store those operations that are new. Call this before they are sent."""
         if new := [request for request in requests if request.digest not in self._stored]:
             with self._report_failure():
-                _write_lines(self._path, new, "a")
+                self._path.parent.mkdir(mode=0o700, exist_ok=True)
+                with open(self._path, "ab", opener=partial(os.open, mode=PRIVATE_MODE)) as file:
+                    file.write(_encode_lines(new))
                 self._is_failing = False
             self._stored.update((request.digest, request) for request in new)
 
@@ -68,9 +71,8 @@ class Journal:
         self._stored = {request.digest: request for request in requests}
         with self._report_failure():
             if requests:
-                temporary = self._path.with_suffix(".new")
-                _write_lines(temporary, requests, "w")
-                temporary.replace(self._path)
+                self._path.parent.mkdir(mode=0o700, exist_ok=True)
+                write_atomic(self._path, _encode_lines(requests), mode=PRIVATE_MODE, syncs=False)
             else:
                 self._path.unlink(missing_ok=True)
 
@@ -88,8 +90,6 @@ class Journal:
             self._is_failing = True
 
 
-def _write_lines(path: Path, requests: list[Request], mode: str) -> None:
-    path.parent.mkdir(mode=0o700, exist_ok=True)
-    with open(path, mode, encoding="ascii", opener=partial(os.open, mode=PRIVATE_MODE)) as file:
-        # The break comes first, so that a line that was cut short does not spoil the next one.
-        file.writelines(f"\n{request.data.hex()}" for request in requests)
+def _encode_lines(requests: list[Request]) -> bytes:
+    # The break comes first, so that a line that was cut short does not spoil the next one.
+    return "".join(f"\n{request.data.hex()}" for request in requests).encode()

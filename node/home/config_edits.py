@@ -8,8 +8,8 @@ from typing import Any
 
 import tomlkit
 
+from econode.machine.syncing import write_atomic
 from node.home.config_file import CONFIG_BYTES_MAX, load_config
-from node.machine.files import write_atomic
 from node.text.files import read_text
 
 

@@ -16,11 +16,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.client.address import make_url
+from econode.machine.syncing import write_atomic
 from econode.text.quantities import Unclear
 from identity.errors import InvalidKey
 from node.home.passphrase import PASSPHRASE_VARIABLE, ask_passphrase, list_spellings
 from node.machine.disk_words import explain
-from node.machine.files import PRIVATE_MODE, write_atomic
+from node.machine.files import PRIVATE_MODE
 from node.problem import Problem
 from node.text.files import explain_json, read_text
 from node.text.shell import describe_first_steps, quote

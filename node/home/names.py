@@ -13,8 +13,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from econode.machine.syncing import write_atomic
 from econode.text.json_text import can_be_seen
-from node.machine.files import write_atomic
 from node.problem import Problem
 
 FILE = "names.json"

@@ -14,6 +14,8 @@ from contextlib import closing
 from dataclasses import dataclass
 from pathlib import Path
 
+from econode.machine.syncing import open_atomic
+
 BUSY_S_MAX = 5.0
 COPY_PAGES = 1_024
 SHARED_BYTES = 32 * 1024
@@ -168,22 +170,14 @@ def copy_database(
     The copy runs in a read transaction, since it would otherwise restart after every write.
     `progress` is called with SQLite's status, the number of remaining pages and the total.
     """
-    temporary = target.with_name(f".{target.name}.econode-new")
-    temporary.unlink(missing_ok=True)
-    try:
-        os.close(os.open(temporary, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600))
+    with open_atomic(target, mode=0o600) as file:
         source.execute("BEGIN")
         try:
             source.execute("SELECT 1 FROM sqlite_schema LIMIT 1").fetchone()
-            with closing(sqlite3.connect(temporary)) as copy:
+            with closing(sqlite3.connect(file.name)) as copy:
                 source.backup(copy, pages=COPY_PAGES, progress=progress)
         finally:
             source.execute("COMMIT")
-        with open(temporary, "rb") as file:
-            os.fsync(file.fileno())
-        os.replace(temporary, target)
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def connect_readonly(path: Path) -> sqlite3.Connection:

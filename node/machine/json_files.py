@@ -5,8 +5,9 @@ from typing import TypeVar
 
 import msgspec
 
+from econode.machine.syncing import write_atomic
 from node.machine.disk_words import explain
-from node.machine.files import PRIVATE_MODE, read_bounded, write_atomic
+from node.machine.files import PRIVATE_MODE, read_bounded
 from node.problem import Problem
 
 S = TypeVar("S", bound=msgspec.Struct)

@@ -18,6 +18,7 @@ from fnmatch import fnmatch
 from hashlib import sha256
 from pathlib import Path
 
+from econode.machine.syncing import open_atomic
 from identity.errors import EconodeError
 from node.client.unanswered import FOLDER as UNANSWERED_FOLDER
 from node.client.unanswered import Unanswered
@@ -28,7 +29,7 @@ from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import connect_readonly, copy_database, read_version
 from node.ledger.states import read_checkpoint
 from node.machine.disk_words import describe
-from node.machine.files import PRIVATE_MODE, open_atomic
+from node.machine.files import PRIVATE_MODE
 from node.maintenance.backup_file import (
     DATABASES,
     LEDGER,

@@ -19,6 +19,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from econode.machine.syncing import sync_path, write_atomic
 from identity import keys
 from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
@@ -33,7 +34,7 @@ from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import Schema, migrate
-from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
+from node.machine.files import PRIVATE_MODE
 from node.maintenance.backup import open_immutable, read_tips
 from node.maintenance.backup_file import (
     BLOB,

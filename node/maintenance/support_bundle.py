@@ -24,6 +24,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from econode.machine.syncing import open_atomic
 from identity.errors import EconodeError
 from node.client import client
 from node.home.config_file import load_settings
@@ -31,7 +32,7 @@ from node.home.folder import Home
 from node.home.given import read_given
 from node.ledger import migrations
 from node.ledger.migrations import connect_readonly, read_version
-from node.machine.files import PRIVATE_MODE, open_atomic
+from node.machine.files import PRIVATE_MODE
 from node.maintenance.doctor import examine, is_locked
 from node.maintenance.doctor_network import CHECKS
 from node.problem import Problem

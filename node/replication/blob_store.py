@@ -25,11 +25,11 @@ from pathlib import Path
 from secrets import token_hex
 from typing import Self
 
+from econode.machine.syncing import sync_path
 from identity.errors import EconodeError
 from node.logger.lines import about
 from node.machine import open_files
 from node.machine.clock import read_clock_ms
-from node.machine.files import sync_path
 from node.machine.sync_time import SyncTime
 from node.replication.spare_blobs import SpareBlobs
 from protocols.economy.operations.operation import BLOB_BYTES_MAX

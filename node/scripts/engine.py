@@ -13,7 +13,7 @@ from pathlib import Path
 import wasmtime
 from wasmtime import _ffi
 
-from node.machine.files import write_atomic
+from econode.machine.syncing import write_atomic
 from node.scripts.prepare import get_digest_path, is_intact
 from node.scripts.python import GUEST, GUEST_SHA256, MEMORY_BYTES_MAX
 

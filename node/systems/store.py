@@ -17,6 +17,7 @@ import msgspec
 from econode.formats.commands.container_paths import find_part_obstacle
 from econode.formats.commands.manifest import ENTRIES_MAX, check_size, split_keys
 from econode.formats.commands.system_messages import Block, SystemPart
+from econode.machine.syncing import write_atomic
 from identity.errors import InvalidBytes, InvalidSchema
 from node.native import folders
 from node.systems import whole_trees
@@ -64,8 +65,10 @@ class SystemStore:
         for name in ("listings", "trees"):
             (self._folder / name).mkdir(exist_ok=True)
         for path in (self._folder / "listings").iterdir():
-            with suppress(ValueError):  # it is a draft, which the next one replaces
+            try:
                 self._listing_sizes[bytes.fromhex(path.name)] = path.stat().st_size
+            except ValueError:  # a crash has left this temporary file
+                _remove(path)
         for path in (self._folder / "trees").glob("*.note"):
             with suppress(ValueError, msgspec.DecodeError):
                 if unsynced_ns is None or path.stat().st_mtime_ns < unsynced_ns:
@@ -107,11 +110,7 @@ class SystemStore:
             check_size(part.listing)
             data = b"".join(self._read_chunks(split_keys(part.listing)))
             listing = Listing(part.listing_id, data)
-            with (draft := self._folder / "listings/draft").open("wb") as file:
-                file.write(data)
-                file.flush()
-                os.fsync(file.fileno())
-            draft.replace(self._locate_listing(listing.id))
+            write_atomic(self._locate_listing(listing.id), data)
             self._listing_sizes[listing.id] = len(data)
             self._keep_loaded(listing)
             return listing

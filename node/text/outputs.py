@@ -13,7 +13,8 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import BinaryIO
 
-from node.machine.files import PUBLIC_MODE, open_atomic
+from econode.machine.syncing import open_atomic
+from node.machine.files import PUBLIC_MODE
 from node.problem import Problem
 
 _OPEN_ELSEWHERE_FOLDERS = ("/dev/", "/proc/")

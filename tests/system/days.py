@@ -2,8 +2,8 @@
 
 import pytest
 
+from econode.machine.syncing import write_atomic
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.machine.files import write_atomic
 from node.problem import Problem
 from tests.system.network import RealNode, wait_until
 

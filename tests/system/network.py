@@ -25,6 +25,7 @@ from devnet.manifest import choose_addresses
 from devnet.polling import poll_for
 from devnet.processes import NodeProcess, build_environment
 from devnet.warm import WarmProcess, can_start
+from econode.machine.syncing import write_atomic
 from identity import schema
 from identity.keys import PrivateKey
 from node.client import client
@@ -33,7 +34,6 @@ from node.home.config import Capability
 from node.home.config_file import render_config, render_table
 from node.home.folder import Home
 from node.ledger.rows import decode_list
-from node.machine.files import write_atomic
 from node.problem import Problem
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters

@@ -15,12 +15,12 @@ from crdt import items
 from crdt.facts import cells as facts_cells
 from devnet.scripted_model import Script, serving
 from econode.client.blobs import BATCH_BYTES_MAX
+from econode.machine.syncing import write_atomic
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
 from node.feature import load_features
 from node.home.config import Capability
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.machine.files import write_atomic
 from node.problem import Problem
 from protocols import evidence
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, Transfer

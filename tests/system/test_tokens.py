@@ -12,9 +12,9 @@ import pytest
 import trio
 
 import econode
+from econode.machine.syncing import write_atomic
 from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.machine.files import write_atomic
 from node.problem import Problem
 from node.schemas.service import TaskRequest
 from tests.system.conftest import DURATION_MS

@@ -6,8 +6,8 @@ import json
 
 import msgspec
 
+from econode.machine.syncing import write_atomic
 from node import cli
-from node.machine.files import write_atomic
 from protocols.genesis import Parameters
 from tests.system.network import Network, wait_until
 

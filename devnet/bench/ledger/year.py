@@ -23,11 +23,11 @@ from devnet.processes import stop_all
 from devnet.soak import growth
 from devnet.soak.changes import type_command
 from devnet.soak.town import Node, make_process, wait_ready
+from econode.machine.syncing import write_atomic
 from node import file_stats
 from node.client.client import NodeClient, connect
 from node.commands.governance.genesis import FREE_DEFAULT
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.machine.files import write_atomic
 from node.problem import Problem
 from node.schemas.service import Stake, TaskRequest
 

@@ -1,7 +1,6 @@
 """An image as the only part of a system, so that its files can travel when they are first read."""
 
 import os
-import tempfile
 from contextlib import suppress
 
 from msgspec.structs import replace
@@ -12,6 +11,7 @@ from econode.formats.commands.system_messages import BLOCK_BYTES
 from econode.images.cache import OpenImage
 from econode.images.flattening import NO_CONTENT
 from econode.images.unpacking import BadImage
+from econode.machine.syncing import write_atomic
 from econode.system.reading import ServedPart
 
 
@@ -32,9 +32,7 @@ class ImagePart(ServedPart):
         super().__init__(b"/", cut_bytes(listing)[0])
         self.listing_file = image.folder / f"{self.id.hex()}.listing"
         if not self.listing_file.exists() or self.listing_file.read_bytes() != listing:
-            with tempfile.NamedTemporaryFile(dir=image.folder, delete=False) as draft:
-                draft.write(listing)
-            os.replace(draft.name, self.listing_file)
+            write_atomic(self.listing_file, listing, mode=0o600, syncs=False, is_shared=True)
 
     @property
     def entries(self) -> list[Entry]:

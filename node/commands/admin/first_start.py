@@ -44,16 +44,17 @@ def prepare(home: "Home") -> None:
 
 
 def _install_config(home: "Home", text: str) -> None:
-    from node.machine.files import write_atomic
+    from econode.machine.syncing import write_atomic
 
     if not home.config_path.exists() or home.config_path.read_bytes() != text.encode():
         write_atomic(home.config_path, text.encode())
 
 
 def _install_key(home: "Home", text: str) -> None:
+    from econode.machine.syncing import write_atomic
     from identity import keys
     from identity.errors import InvalidKey
-    from node.machine.files import PRIVATE_MODE, write_atomic
+    from node.machine.files import PRIVATE_MODE
     from node.problem import Problem
 
     where = "ECONODE_KEY or ECONODE_KEY_FILE"

@@ -172,10 +172,10 @@ def make_files(
     `Home.is_initialised` is true only after the last of them. With `owner_first`, buyers' work runs
     at idle priority.
     """
+    from econode.machine.syncing import write_atomic
     from identity import keys
     from node.home.config_file import render_config
     from node.home.passphrase import choose_passphrase
-    from node.machine.files import write_atomic
 
     if home.key_path.exists():
         home.load_public_key()

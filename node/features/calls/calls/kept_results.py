@@ -15,12 +15,12 @@ import trio
 
 from crdt.facts.tasks import FileRef
 from econode.formats.commands.states import RunState
+from econode.machine.syncing import open_atomic
 from identity.errors import InvalidBytes
 from identity.schema import U63, Digest, Key
 from node.features.calls.calls.record_file import decode_record, encode_record
 from node.features.calls.calls.run_output import RunOutput
 from node.features.calls.calls.sales import Customer, SoldRun
-from node.machine.files import open_atomic
 from node.place import NodeContext
 from node.services.files import Files
 from protocols.calls.messages import RunId

@@ -6,13 +6,13 @@ import msgspec
 import trio
 
 from crdt.facts.auctions import AuctionTerms, Lot
+from econode.machine.syncing import write_atomic
 from econode.text.quantities import read_duration
 from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from node.home.config import Sell
 from node.logger.lines import about
 from node.machine.beat import await_beat
-from node.machine.files import write_atomic
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.refusals import explain_reason

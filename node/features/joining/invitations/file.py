@@ -11,9 +11,10 @@ from typing import Annotated
 
 import msgspec
 
+from econode.machine.syncing import write_atomic
 from identity.schema import U63, Positive
 from node.machine.disk_words import explain
-from node.machine.files import PRIVATE_MODE, read_bounded, write_atomic
+from node.machine.files import PRIVATE_MODE, read_bounded
 from node.problem import Problem
 
 FORMAT = 1

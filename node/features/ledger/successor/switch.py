@@ -10,6 +10,7 @@ import sqlite3
 from contextlib import closing, suppress
 from pathlib import Path
 
+from econode.machine.syncing import sync_path, write_atomic
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
 from node.feature import load_features
@@ -21,7 +22,7 @@ from node.home import contacts
 from node.home.config_edits import set_key
 from node.home.config_file import load_config
 from node.home.folder import HOME_MODE, Home, read_genesis
-from node.machine.files import PRIVATE_MODE, sync_path, write_atomic
+from node.machine.files import PRIVATE_MODE
 from protocols.calls.accounts import Account
 from protocols.calls.tabs import verify_total
 from protocols.genesis import Genesis

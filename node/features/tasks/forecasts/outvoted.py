@@ -10,12 +10,12 @@ import msgspec
 
 from crdt import facts
 from crdt.facts import SpotChecked, TaskTerms
+from econode.machine.syncing import write_atomic
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents.fit import find_misfit
 from node.consensus.listeners import Woken
 from node.logger.lines import about
-from node.machine.files import write_atomic
 from node.place import NodeContext, Place
 from protocols.agents.shunning import add_avoided
 from protocols.bounded import put_newest

@@ -53,11 +53,11 @@ This machine has a private address, {host}, which partners on the internet canno
 
 def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> None:
     """Put the owner's choice into config.toml. The caller holds the home's lock. Raises Problem."""
+    from econode.machine.syncing import write_atomic
     from node.features.joining.router import ASKED_FILE
     from node.features.joining.router.way import find_gateway_route
     from node.home.config_edits import set_key
     from node.home.config_file import load_config
-    from node.machine.files import write_atomic
 
     asked_path = home.path / ASKED_FILE
     if open_port is None and may_ask:

@@ -33,7 +33,7 @@ class Service(Protocol):
 
 def write_private(path: Path, content: bytes) -> None:
     """Write a service's file for its owner alone, since a proxy's address may hold a password."""
-    from node.machine.files import write_atomic
+    from econode.machine.syncing import write_atomic
 
     path.parent.mkdir(parents=True, exist_ok=True)
     write_atomic(path, content, mode=0o600)

@@ -75,9 +75,9 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
 
 def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or remove it. Raises Problem."""
+    from econode.machine.syncing import write_atomic
     from node.home.config_edits import remove_offers, set_key
     from node.home.config_file import load_config
-    from node.machine.files import write_atomic
     from node.native.promise import TARGET
 
     commands = load_config(home.config_path).sharing.commands

@@ -189,7 +189,7 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     Returns None if the network had other founders or a predecessor,
     if somebody has joined, or if an invitation that the owner made in another way is still open.
     """
-    from node.machine.files import write_atomic
+    from econode.machine.syncing import write_atomic
 
     me = home.load_peer_id()
     founders = [member.peer for member in home.load_genesis().members]
