@@ -19,6 +19,7 @@ import functools
 import os
 from dataclasses import dataclass, field
 
+import base58
 import nacl.bindings
 import nacl.exceptions
 from cryptography.exceptions import InvalidTag
@@ -34,7 +35,6 @@ SEED_BYTES = 32
 # libp2p peer-ids spec: identity multihash of the protobuf {Type: Ed25519, Data: key}.
 _PEER_ID_PREFIX = bytes.fromhex("002408011220")
 PEER_ID_BYTES = len(_PEER_ID_PREFIX) + PUBLIC_KEY_BYTES
-_BASE58 = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 
 _PLAIN_LABEL = "ECONODE ED25519 SEED"
 _SEALED_LABEL = "ECONODE SEALED ED25519 SEED"
@@ -125,26 +125,17 @@ def compute_peer_id(public: bytes) -> str:
     """
     if len(public) != PUBLIC_KEY_BYTES:
         raise InvalidKey(f"a public key has {PUBLIC_KEY_BYTES} bytes, this one {len(public)}")
-    number = int.from_bytes(_PEER_ID_PREFIX + public)
-    digits = ""
-    while number:
-        number, rest = divmod(number, 58)
-        digits = _BASE58[rest] + digits
-    return "1" + digits  # the prefix starts with exactly one zero byte
+    return base58.b58encode(_PEER_ID_PREFIX + public).decode()
 
 
 def parse_peer_id(text: str) -> bytes:
     """The public key inside a PeerId; raises InvalidKey when it is not an Ed25519 one."""
-    number = 0
-    for digit in text:
-        value = _BASE58.find(digit)
-        if value < 0 or len(text) > 64:
-            raise InvalidKey(f"{text[:64]!r} is not a PeerId: not base58btc")
-        number = number * 58 + value
-    if number.bit_length() <= 8 * PEER_ID_BYTES:
-        public = number.to_bytes(PEER_ID_BYTES)[len(_PEER_ID_PREFIX) :]
-        if compute_peer_id(public) == text:
-            return public
+    try:
+        public = base58.b58decode(text[:64])[len(_PEER_ID_PREFIX) :]  # it takes quadratic time
+    except ValueError:
+        raise InvalidKey(f"{text[:64]!r} is not a PeerId: not base58btc") from None
+    if len(public) == PUBLIC_KEY_BYTES and compute_peer_id(public) == text:
+        return public
     raise InvalidKey(f"{text[:64]!r} is not the PeerId of an Ed25519 key")
 
 

@@ -2,7 +2,6 @@
 
 import os
 import sys
-import unicodedata
 from collections.abc import Sequence
 from typing import Any
 
@@ -105,8 +104,9 @@ def _measure(text: str) -> int:
     """The cells of a terminal that a text fills: two for a wide character, none for an accent."""
     if text.isascii():
         return len(text)
-    spacing = (char for char in text if not unicodedata.combining(char))
-    return sum(2 if unicodedata.east_asian_width(char) in "WF" else 1 for char in spacing)
+    from rich.cells import cell_len  # slow to import
+
+    return cell_len(text)
 
 
 def _measure_column(column: list[str]) -> int:
