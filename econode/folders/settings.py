@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import msgspec
 
-from econode.plain_text import to_utf8
+from econode.plain_text import decode, to_utf8
 from econode.problem import Problem
 
 _Path = Annotated[str, msgspec.Meta(pattern=r"^[^\x00]+$")]
@@ -55,7 +55,7 @@ def _read_table(path: Path) -> Any:
         return None
     import tomllib  # slow to import
 
-    document = tomllib.loads(content.decode())
+    document = tomllib.loads(decode(content))
     if isinstance(tools := document.get("tool"), dict) and "econode" in tools:
         return tools["econode"]
     return document if is_own_file else None

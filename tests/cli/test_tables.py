@@ -43,6 +43,12 @@ def test_any_table_fits(seed):
     assert max(map(cell_len, lines)) <= 80
 
 
+@pytest.mark.parametrize(("text", "cells"), [("語語", 4), ("e\u0301", 1), ("กิน", 2)])
+def test_columns_are_aligned_by_the_cells_that_a_text_fills(text, cells):
+    _, row = render_table(("names", "b"), [(text, "x")])
+    assert row == f"{text}{' ' * (5 - cells)}  x"
+
+
 def test_a_pipe_loses_nothing(monkeypatch):
     monkeypatch.delenv("COLUMNS")
     text = "\n".join(render_table(("peer", "note"), [(PEER, "x" * 300)], ("note",)))

@@ -15,6 +15,7 @@ from econode.folders.settings import find_settings
 from econode.machine import package_index
 from econode.machine.environments import read_requirements
 from econode.plain_text import NotText, decode, to_utf8
+from econode.problem import Problem
 from econode.project import ignoring, languages, wheelhouse
 from node.features.memory.memory.commands import notes
 from node.features.models.models.panels.questions import read_questions
@@ -92,6 +93,14 @@ def test_a_projects_settings(save, tmp_path):
     save("pyproject.toml", '[build-system]\nrequires = ["a>1"]\n[tool.econode]\nroot = "é"\n')
     assert wheelhouse._list_build_needs(tmp_path, may_be_editable=False) == {"a": "a>1"}
     assert find_settings(tmp_path)[1].root == "é"
+
+
+def test_settings_may_have_any_line_ends_and_a_code_page_is_refused_with_its_line(tmp_path):
+    (tmp_path / "econode.toml").write_bytes(b"cores = 2\rroot = 'a'\r")
+    assert find_settings(tmp_path)[1].cores == 2
+    (tmp_path / "econode.toml").write_text("cores = 2\nroot = 'é'\n", "cp1252")
+    with pytest.raises(Problem, match="line 2 is not UTF-8"):
+        find_settings(tmp_path)
 
 
 def test_the_manifest_of_pixi(save, monkeypatch):
