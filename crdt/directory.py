@@ -1,7 +1,7 @@
 """The directory: the current state of what each peer publishes in its own log.
 
-A peer publishes a card (its offer as a seller, called `agent` here), receipts for work, and
-application data. The state of each author is computed from its own log alone, in order. If an
+A peer publishes a card (its offer as a seller, called `agent` here) and application
+data. The state of each author is computed from its own log alone, in order. If an
 author turns out to have forked its log (signed two entries for one position), its entries from the
 fork on no longer count, and the caller must pass the remaining ones to `freeze`. Its card is then
 no longer found; its data stays as of the entry before the fork, until it begins a new log.
@@ -19,7 +19,7 @@ from typing import NamedTuple
 
 from crdt import log
 from crdt.heads import is_peer
-from crdt.items import AnyItem, Card, Data, Item, WorkReceipt, decode_item, read_begin
+from crdt.items import AnyItem, Card, Data, Item, decode_item, read_begin
 from crdt.replica import Change, Replica
 from identity.errors import InvalidBytes
 
@@ -29,8 +29,6 @@ DATA_KEYS_NAMESPACE_MAX = 500
 """The most keys that one author may have in one namespace."""
 DATA_BYTES_MAX = 8 * 1024 * 1024
 """The most bytes in all values of one author. A value that would exceed the limit is ignored."""
-RECEIPTS_MAX = 1_000
-"""The number of an author's newest receipts that are kept."""
 
 
 class Place(NamedTuple):
@@ -110,7 +108,6 @@ class _AuthorState:
     count: int = 0
     is_frozen: bool = False
     offer: Offer | None = None
-    receipts: list[tuple[int, WorkReceipt]] = field(default_factory=list)
     data: dict[str, dict[str, Register]] = field(default_factory=dict)
     data_key_count: int = 0
     data_bytes: int = 0
@@ -121,7 +118,7 @@ class _AuthorState:
 
 
 class Directory:
-    """The cards, receipts and data of all peers, computed from their logs' entries."""
+    """The cards and data of all peers, computed from their logs' entries."""
 
     def __init__(self) -> None:
         self._authors: dict[bytes, _AuthorState] = {}
@@ -175,8 +172,8 @@ class Directory:
         return Touched(header.author, card_changed, frozenset(places))
 
     def begin(self, author: bytes, position: int) -> Touched:
-        """Record that `author` has discarded its log before `position`, and forget the card,
-        receipts and data from that part.
+        """Record that `author` has discarded its log before `position`, and forget the card and
+        the data from that part.
         """
         state = self._authors.setdefault(author, _AuthorState())
         card_changed, places = _forget(state, position)
@@ -230,11 +227,6 @@ class Directory:
                 if query.matches(offer.card, standing):
                     matches.append((offer, standing))
         return sorted(matches, key=lambda pair: _rank_offer(*pair))
-
-    def get_receipts(self, author: bytes) -> tuple[WorkReceipt, ...]:
-        """Receipts that `author` gave, oldest first."""
-        state = self._authors.get(author)
-        return tuple(receipt for _, receipt in state.receipts) if state else ()
 
     def get_data(self, author: bytes, namespace: str, key: str) -> Register | None:
         state = self._authors.get(author)
@@ -294,9 +286,6 @@ def _apply_item(author: _AuthorState, item: AnyItem, header: log.Header) -> None
     match item:
         case Card():
             author.offer = Offer(header.author, item, header.position)
-        case WorkReceipt():
-            author.receipts.append((header.position, item))
-            del author.receipts[:-RECEIPTS_MAX]
         case Data(value=None):
             _remove_value(author, Place(item.namespace, item.key))
         case Data(value=bytes(value)):
@@ -314,9 +303,6 @@ def _forget(author: _AuthorState, position: int) -> tuple[bool, set[Place]]:
     card_dropped = author.offer is not None and author.offer.position < position
     if card_dropped:
         author.offer = None
-    author.receipts = [
-        (written_at, receipt) for written_at, receipt in author.receipts if written_at >= position
-    ]
     places = {
         Place(namespace, key)
         for namespace, keys in author.data.items()

@@ -8,7 +8,7 @@ import random
 import stat
 import sysconfig
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -112,11 +112,6 @@ def read_file(file: SourceFile) -> bytes:
             "no-job", f"a file may have {FILE_BYTES_MAX} bytes at most", where=str(file.path)
         )
     return data
-
-
-def count_wrong(outputs: Mapping[str, bytes], plain: Mapping[str, bytes]) -> int:
-    """Count the results (by file name) that differ from those of the single-process run."""
-    return sum(plain.get(name) != output for name, output in outputs.items())
 
 
 def _check_bounds(folder: Path, files: list[SourceFile]) -> tuple[SourceFile, ...]:

@@ -22,7 +22,6 @@ from identity.errors import InvalidCbor, InvalidSignature
 DOMAIN = "econode"
 MAJOR = 1
 COMMITTEE_ID_BYTES = 16
-NETWORK_ID_BYTES = 32
 STATEMENT_OVERHEAD_BYTES = 256
 
 _PROTECTED_PREFIX = bytes.fromhex("a20127045820")  # {1: -8, 4: h'...32 bytes'}

@@ -256,20 +256,6 @@ class BlobTransfers:
                 actions += self._request_chunks(fetch, now_ms)
         return actions
 
-    def peer_gone(self, peer: bytes, now_ms: int) -> list[Action]:
-        """Forget a peer whose connection has ended for good: end its offers, and drop it as a
-        holder."""
-        self._reads.pop(peer, None)
-        self._lookups = {key: size for key, size in self._lookups.items() if key[0] != peer}
-        actions: list[Action] = []
-        for key in [key for key in self._offers if key[0] == peer]:
-            del self._offers[key]
-            actions.append(OfferEnded(peer, key[1], held=False))
-        for fetch in list(self._fetches.values()):
-            fetch.offered_by.discard(peer)
-            actions += self._continue_without(peer, fetch, now_ms)
-        return actions
-
     def on_timer(self, now_ms: int) -> list[Action]:
         """Repeat overdue offers and requests, and give up those that have no attempts left."""
         actions: list[Action] = []

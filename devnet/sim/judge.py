@@ -14,7 +14,6 @@ import hashlib
 from typing import TYPE_CHECKING
 
 from crdt.log import HEAD_KIND, Head
-from crdt.stake import StakeView
 from devnet.history import History, HistoryEntry, Ordered
 from devnet.invariants import (
     Violation,
@@ -465,10 +464,6 @@ class Judge:
         if self._books is None:
             return 1
         return self._books.nonces.get(account, 0) + 1
-
-    def get_stake(self) -> StakeView:
-        assert self._books is not None
-        return self._books.stake
 
     def _latest_reading_ms(self) -> int:
         """The latest time that an honest member's clock can show by now, allowing for its skew."""

@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 TOOLS_PREFIX = "/run/tools"
 _CUDA = 12, 0
 _LINUX = 4, 18
-"""The versions that are assumed of a seller whose release does not state them."""
+"""The versions that are assumed of a seller that does not state them."""
 _SPEC = re.compile(rf"(?:({CHANNEL})::)?[a-z0-9_][\w.+-]*([<>=!~][\w.*,|<>=!~+]+)?")
 """A name with an optional channel and version. It cannot name a URL or a file."""
 _IN_CHANNEL = re.compile(rf".*/({CHANNEL}/(?:noarch|(?:linux|osx)-\w+)/[^/]+)")

@@ -32,7 +32,7 @@ from econode.text.wording import Text, flag
 
 SELLERS_TOPIC = "sellers"
 _FOUND_BY_SCANS = (ExtraKind.HIDDEN, ExtraKind.LINK, ExtraKind.MATCH, ExtraKind.DEPENDENCIES)
-_UNKNOWN_TO_0_5 = (ExtraKind.MATCH, ExtraKind.DEPENDENCIES, ExtraKind.IMAGE)
+_STORED_AS_MATCHES = (ExtraKind.MATCH, ExtraKind.DEPENDENCIES, ExtraKind.IMAGE)
 _YES = b"yes"
 _NO = b"no"
 
@@ -160,8 +160,7 @@ class Consent:
     def record(self, sellers: Iterable[str], extras: Iterable[Extra], is_agreed: bool) -> None:
         keys = defaultdict[str, set[bytes]](set)
         for kind, path in extras:
-            # Release 0.5.0 may share the history, and fails on an answer of an unknown kind.
-            keys["matches" if kind in _UNKNOWN_TO_0_5 else "answers"].add(
+            keys["matches" if kind in _STORED_AS_MATCHES else "answers"].add(
                 kind.encode() + b" " + path
             )
         with closing(self._open_history()) as history:

@@ -17,7 +17,7 @@ class Target(NamedTuple):
     lacking: tuple[str, ...] = ()
     """The buyer's packages that the seller's indexes lack."""
     cuda: tuple[int, int] | None = None
-    """The newest version of CUDA that its driver runs. Releases before 0.6.0 do not state it."""
+    """The newest version of CUDA that its driver runs."""
     linux: tuple[int, int] | None = None
     microarchitecture: str = ""
     has_own_system: bool = False

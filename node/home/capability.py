@@ -28,7 +28,6 @@ from node.text.redact import hide_secrets
 from node.text.tolerances import encode_tolerance
 from protocols.votes.answers import InvalidAnswers, parse_form, write_form
 
-CAPABILITY_ID_BYTES = 32
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?")
 _PYTHON_TARGET = re.compile(r"[A-Za-z_][\w.]{0,199}:[A-Za-z_]\w{0,99}", re.ASCII)

@@ -20,7 +20,7 @@ from node.ledger.rows import INSERTS, LedgerError, Rows
 from node.logger.lines import about
 from node.machine.disk_words import describe
 from node.machine.sqlite_fitness import explain_journal, explain_old_library
-from node.machine.write_ahead import FLUSH_DRIVE, LIMIT_LOG, LOG_BYTES_MAX
+from node.machine.write_ahead import FLUSH_DRIVE, LIMIT_LOG
 
 logger = logging.getLogger("econode.ledger")
 
@@ -28,7 +28,6 @@ SCHEMA_VERSION = migrations.LEDGER.version
 APPLICATION_ID = migrations.LEDGER.application_id
 SCHEMA = Path(__file__).with_name("schema.sql")
 BUSY_TIMEOUT_MS = 5_000
-IDLE_WAL_BYTES = LOG_BYTES_MAX
 STALE_TABLE = (
     "CREATE TABLE IF NOT EXISTS stale (committee BLOB NOT NULL PRIMARY KEY, "
     "position INTEGER NOT NULL, reason TEXT NOT NULL) STRICT, WITHOUT ROWID"

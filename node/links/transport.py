@@ -186,7 +186,6 @@ class Transport:
         """Called by the reading task, to wake the consumer of frames that it put into `inbound`."""
         self.guests: frozenset[bytes] = frozenset()
         """Peers from `set_peers` that are dialled, but get no more rights than any account."""
-        self.unknown_drops = 0  # frames for peers we have no link to
         self.violations = 0  # streams ended for breaking the framing
         self.faults.on_fault = self._on_fault
 
@@ -369,10 +368,9 @@ class Transport:
         self._host.serve(protocol, serve)
 
     def send(self, peer: bytes, frame: bytes) -> bool:
-        """Queue `frame` for `peer`; False (and a counted drop) if it is unknown or full."""
+        """Queue `frame` for `peer`; False if it is unknown, or full (a counted drop)."""
         link = self._links.get(peer)
         if link is None:
-            self.unknown_drops += 1
             return False
         if not self.is_member(peer):
             self.inbound.charge(peer, len(frame) * BYTE_SECONDS)

@@ -27,8 +27,6 @@ from crdt.heads import ForkProof, Prover, check_fork
 from crdt.items import Item, read_begin
 from crdt.own_log import RENEWALS_MAX, LogEnded, OwnLog
 from crdt.replica import (
-    LOG_BYTES_MAX,
-    LOG_ENTRIES_MAX,
     Change,
     Replica,
     ReplicaFull,
@@ -55,9 +53,6 @@ logger = logging.getLogger("econode.logs")
 TICK_SECONDS = 1.0
 WRITE_PAUSE_SECONDS = 0.1
 """The pause after an awaited write, so that items arriving meanwhile share the next entry."""
-DATA_LOG_ENTRIES_MAX = LOG_ENTRIES_MAX * 9 // 10
-DATA_LOG_BYTES_MAX = LOG_BYTES_MAX * 9 // 10
-"""The limits at which earlier releases, which never compact their logs, stop writing data."""
 
 
 class LogClosed(EconodeError):

@@ -1,7 +1,7 @@
 """All routes of the local API, collected from the core's and the features' declarations."""
 
 import re
-from typing import Any, get_args
+from typing import Any
 
 from node.features import import_from_features
 from node.routes import core
@@ -26,15 +26,6 @@ def _compile(path: str) -> re.Pattern[str]:
 
 ROUTES = _collect()
 """All routes, by method and path."""
-RIGHTS = {
-    right: tuple(
-        f"{route.method} {route.path}" for route in ROUTES.values() if route.right == right
-    )
-    for right in get_args(Right)
-}
-"""For each access right, the routes that need it, as "METHOD PATH"."""
-ADDING = frozenset(route.path for route in ROUTES.values() if route.repeat == "adds")
-"""The paths on which a repeated request pays or creates again."""
 _PARAMETERISED = [(_compile(route.path), route) for route in ROUTES.values() if "{" in route.path]
 _CUSTOM_BODY_LIMITS = [
     (_compile(route.path), route.body_bytes_max)

@@ -1,7 +1,6 @@
 """API schemas for views computed from a committee's log: reputation, the agent directory, and
 account histories."""
 
-from collections.abc import Sequence
 from typing import Literal
 
 from node.schemas.answer import Answer, FactDocument
@@ -232,8 +231,3 @@ class ViewsUpdate(Answer, frozen=True):
 
     position: int
     update: str
-
-
-def sort_scores(scores: Sequence[Score]) -> tuple[Score, ...]:
-    """Sort reputation scores, best first."""
-    return tuple(sorted(scores, key=lambda score: (-score.score_ppm, score.peer_id)))

@@ -19,7 +19,6 @@ from node.scripts.prepare import get_compiled_path
 from node.scripts.runs import DISK_LIMITS, Refused, Run
 from node.scripts.wasi2 import System
 
-MS_PER_S = 1_000
 NS_PER_MS = 1_000_000
 SCRIPT_NAME = "script.py"
 WORK_FOLDER = "work"

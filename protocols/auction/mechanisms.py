@@ -130,21 +130,6 @@ def rank_forward(bids: Sequence[Bid], reserve: int, seed: bytes, auction: bytes)
     return _rank([bid for bid in bids if bid.price >= reserve], compare, seed, auction)
 
 
-def clear_uniform(asks: Sequence[int], bids: Sequence[int]) -> tuple[int, int]:
-    """Clear a market of many sellers and buyers of one unit each: (price, units traded).
-
-    The k cheapest asks trade with the k highest bids, for the largest possible k. The price is
-    midway between the last ask and the last bid that trade, so nobody makes a loss; those two
-    traders can profit by lying (McAfee 1992). Without a trade the price is 0.
-    """
-    sellers = sorted(asks)
-    buyers = sorted(bids, reverse=True)
-    count = sum(ask <= bid for ask, bid in zip(sellers, buyers, strict=False))
-    if not count:
-        return 0, 0
-    return (sellers[count - 1] + buyers[count - 1]) // 2, count
-
-
 def _rank(
     bids: list[Bid], compare: Callable[[Bid, Bid], int], seed: bytes, auction: bytes
 ) -> list[Bid]:

@@ -63,6 +63,3 @@ class Slot:
         certificates."""
         self.proposal = self.own_prepare = self.own_commit = None
         self.prepares, self.commits = Tally(), Tally()
-
-    def get_digest(self) -> bytes | None:
-        return None if self.proposal is None else self.proposal.message.digest

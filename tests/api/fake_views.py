@@ -30,7 +30,7 @@ class FakeViews:
             service.Score(peer_id=peer, good=4, bad=0, score_ppm=800_000, banned=False)
             for peer in agents
         ]
-        found = service.sort_scores(scores)
+        found = sorted(scores, key=lambda score: score.peer_id)
         page, following = cut_page(found, lambda each: each.peer_id, limit or 1, cursor)
         return service.Reputation(snapshot=0, root="00" * 32, scores=page, next=following)
 

@@ -8,7 +8,7 @@ from node.api import server
 from node.api.guard import Limits
 from node.api.server import Api, bind
 from node.grants import book
-from node.routes.table import RIGHTS
+from node.routes.table import ROUTES
 from node.schemas.answer import KEY_HEADER
 from tests.api.streams import open_stream
 from tests.waiting import until
@@ -30,7 +30,7 @@ def read_type(answer):
 
 
 async def test_every_route_says_what_it_needs(served):
-    listed = [route for routes in RIGHTS.values() for route in routes]
+    listed = [f"{method} {path}" for method, path in ROUTES]
     served_routes = [
         f"{method} {route.path}"
         for route in served.api.app.routes

@@ -8,7 +8,6 @@ import pytest
 
 from crdt.facts.auctions import AuctionBid, AuctionTerms, BundleBid
 from protocols.auction.clearing import Contest, Outcome, clear
-from protocols.auction.mechanisms import clear_uniform
 from protocols.auction.open_prices import (
     beats,
     compute_clock,
@@ -163,15 +162,3 @@ def test_nobody_bids_nobody_wins(kind):
     for direction in ("forward", "reverse"):
         terms = make_terms(kind, direction)
         assert clear(Contest(bytes(32), terms, 0, (), bytes(32))) == Outcome()
-
-
-def test_one_price_for_all():
-    for asks in product(range(1, 6), repeat=3):
-        for bids in product(range(1, 6), repeat=2):
-            price, count = clear_uniform(asks, bids)
-            sellers, buyers = sorted(asks), sorted(bids, reverse=True)
-            assert all(ask <= price for ask in sellers[:count])
-            assert all(bid >= price for bid in buyers[:count])
-            if count < 2:  # nobody else would still agree
-                assert sellers[count] > buyers[count]
-    assert clear_uniform((), (1,)) == (0, 0)

@@ -183,11 +183,10 @@ def test_a_mute_holder_is_left_and_the_fetch_resumes() -> None:
     assert world.sent - sent <= 2 * (12 - got) + blobs.WINDOW_CHUNKS
 
 
-def test_holders_without_it_or_gone_are_left_at_once() -> None:
+def test_holders_without_it_are_left_at_once() -> None:
     empty, good, taker = Host(A), Host(C, {DIGEST: BLOB}), Host(B)
     world = World(empty, good, taker)
-    world.do(taker, taker.core.fetch(DIGEST, len(BLOB), [A, D, C], 0))
-    world.do(taker, taker.core.peer_gone(D, 0))
+    world.do(taker, taker.core.fetch(DIGEST, len(BLOB), [A, C], 0))
     world.run()
     assert taker.held == {DIGEST: BLOB}
     assert world.now_ms == 0
@@ -294,12 +293,6 @@ def test_everything_a_peer_can_start_is_bounded() -> None:
     for index in range(blobs.OFFERS_MAX):
         assert len(core.offer(D, digest(index), 9, 0)) == 1
     assert core.offer(D, digest(999), 9, 0) == [OfferEnded(D, digest(999), held=False)]
-    core.peer_gone(A, 0)
-    core.peer_gone(C, 0)
-    ended = core.peer_gone(D, 0)
-    assert len(ended) == blobs.OFFERS_MAX
-    assert core.next_ms is None
-    assert core.read_done(A, DIGEST, 5, 1, b"x") == []
 
 
 def test_an_offer_is_repeated_and_then_given_up() -> None:

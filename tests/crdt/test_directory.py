@@ -157,10 +157,9 @@ def test_the_bytes_of_an_author_and_the_keys_of_a_namespace_are_bounded(
     assert values == {("m", "z"): b"", ("n", "x"): b"12345", ("n", "y"): b""}
 
 
-def test_receipts_are_kept_in_order_and_nonsense_is_skipped() -> None:
-    receipts = [WorkReceipt(B, number, B, "excellent") for number in range(3)]
-    found = make_directory(make_log(A, [receipts[0], b"\xff", receipts[1]], [receipts[2]]))
-    assert list(found.get_receipts(A)) == receipts
+def test_stored_receipts_and_nonsense_are_skipped() -> None:
+    items = [WorkReceipt(B, 0, B, "excellent"), b"\xff", Data("n", "x", b"1")]
+    assert list(make_directory(make_log(A, items)).list_data(A)) == [("n", "x")]
 
 
 def test_repeats_are_skipped_gaps_refused_and_a_freeze_starts_anew() -> None:

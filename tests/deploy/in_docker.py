@@ -32,7 +32,7 @@ START_S_MAX = 90
 NODES = ("node1", "node2", "node3", "node4")
 SHOWN = [
     line
-    for page in ("containers.md", "extras/guide.md", "reference/upgrading.md")
+    for page in ("containers.md", "extras/guide.md")
     for line in list_shown(ROOT / "docs" / page)
 ]
 INDEX = f"-e PIP_NO_INDEX=true -e PIP_FIND_LINKS=/wheels -e UV_OFFLINE=1 -v {WORK}/wheels:/wheels"
@@ -463,16 +463,15 @@ def test_compose_goes_back_to_the_previous_release_and_upgrades_again():
     compose.type("docker compose exec -w /tmp/example node1 econode exec -y --system true")
     assert count_systems() == 1
 
-    compose.type(f"{find_shown('compose stop')} && {find_shown('check_models')}")
-    use_image("0.6.0")
-    check_works(previous := Compose(WORK / "0.6.0"))
-    assert count_systems() == 0
-    assert "0.6.0" in previous.type("docker compose exec node4 econode --version")
+    compose.type("docker compose stop")
+    use_image("0.7.0")
+    check_works(Compose(WORK / "0.7.0"))
+    assert count_systems() == 1
     use_image("new")
     check_works(compose)
 
 
-def test_a_volume_of_the_former_compose_file_keeps_working_and_can_go_back():
+def test_a_volume_of_the_former_compose_file_keeps_working():
     former = Compose(WORK / "0.5.0")
     use_image("0.5.0")
     former.type("docker compose up --build -d")
@@ -488,12 +487,3 @@ def test_a_volume_of_the_former_compose_file_keeps_working_and_can_go_back():
     compose.run_example()
     compose.type(TASKS)
     compose.check_ledgers()
-
-    compose.type(f"{find_shown('compose stop')} && {find_shown('/homes/')}")
-    for node in NODES:
-        assert not shell(f"docker run --rm -v peers_{node}:/h --entrypoint ls econode /h")
-    use_image("0.5.0")
-    former.type("docker compose up --build -d")
-    wait_printed(f"{TASKS} && echo DONE", "DONE", **former.options)
-    assert former.list_identities() == identities
-    former.check_ledgers()

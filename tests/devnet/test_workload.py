@@ -59,16 +59,6 @@ def test_a_file_that_grew_since_it_was_listed_is_refused(tmp_path, monkeypatch):
         workload.read_file(file)
 
 
-def test_wrong_results_are_counted():
-    plain = workload.PlainRun()
-    plain.add("a", b"one two\n")
-    plain.add("b", b"three")
-    lie = roles.lying_file_stats(b"three")
-    assert workload.count_wrong(dict(plain.outputs), plain.outputs) == 0
-    assert workload.count_wrong({"b": lie}, plain.outputs) == 1
-    assert workload.count_wrong({"unknown": lie}, plain.outputs) == 1
-
-
 def test_liars_agree_on_a_wrong_answer_of_the_right_form():
     data = b"import this\n"
     truth, lie = file_stats.parse(file_stats.stats(data)), roles.lying_file_stats(data)

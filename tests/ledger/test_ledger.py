@@ -14,7 +14,7 @@ from crdt.facts import decode_fact
 from node.ledger import ledger as ledger_module
 from node.ledger.graph_notes import GraphStore, State
 from node.ledger.ledger import QUEUE_COUNT_MAX, Ledger, LedgerError, LedgerFull
-from node.ledger.opening import IDLE_WAL_BYTES
+from node.machine.write_ahead import LOG_BYTES_MAX
 from protocols.graphs.walk import Progress
 from tests.ledger.network import MEMBERS, Network
 
@@ -270,10 +270,10 @@ async def test_what_a_long_reader_has_piled_up_is_given_back(tmp_path: Path) -> 
         reader = sqlite3.connect(path, isolation_level=None)
         reader.execute("BEGIN")
         reader.execute("SELECT * FROM network").fetchall()
-        assert await write(0, 2 * IDLE_WAL_BYTES) > 2 * IDLE_WAL_BYTES
+        assert await write(0, 2 * LOG_BYTES_MAX) > 2 * LOG_BYTES_MAX
         reader.close()
         await write(1, 1)
-        assert await write(2, 1) <= IDLE_WAL_BYTES
+        assert await write(2, 1) <= LOG_BYTES_MAX
 
 
 async def test_any_number_of_changes_of_a_graph_share_one_write(tmp_path):

@@ -81,5 +81,6 @@ def test_the_sweep_ends_and_the_models_record_is_shown(folder, monkeypatch):
         assert "4 of 4 done" in pair.run("ann", "job", "fetch", job)
         assert [pair.read("ann", f"{name}.txt") for name in INPUTS] == ["ok\n"] * len(INPUTS)
         assert f"{MODEL} ({ANSWERS} answers;" in " ".join(pair.run("ann", "peers").split())
-        assert [pair.get(name, "status")["alarms"] for name in pair.names] == [[], []]
+        alarms = [alarm for name in pair.names for alarm in pair.get(name, "status")["alarms"]]
+        assert [alarm for alarm in alarms if CLOCK_FILE_VARIABLE not in alarm] == []
         assert pair.count_burned() == 0

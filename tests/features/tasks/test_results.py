@@ -102,9 +102,9 @@ def test_phases_follow_the_log():
     phases.apply({"kind": "output_held", "task": "a", "deadline_ms": None})
     assert phases.describe() == "1 verifying, 1 working on 1 node"
     assert phases.apply({"kind": "task_ended", "task": "b", "outcome": "failed"}) == "failed"
-    assert (phases.describe(), phases.count_left()) == ("verifying", 1)
+    assert phases.describe() == "verifying"
     assert phases.apply({"kind": "output_held", "task": "a", "deadline_ms": 5}) == "delivered"
-    assert phases.count_left() == 0
+    assert phases.describe() == ""
 
 
 def test_what_is_text():

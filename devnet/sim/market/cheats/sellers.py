@@ -77,12 +77,6 @@ class FalseReporter(Cheat):
         return PPM if variable.holder in self.friends(world) else 0
 
 
-class CarelessFriend(FalseReporter, CarelessHolder):
-    """A member that both sets variables to arbitrary values, and reports falsely on the
-    outcomes.
-    """
-
-
 class SampledLiar(LyingWorker):
     """Makes up results, and bids only for tasks of which just a random sample is checked."""
 

@@ -25,9 +25,7 @@ from node.schemas.auction_summary import AuctionSummary as AuctionSummary
 from protocols.genesis import PPM
 
 AUCTIONS_PER_PAGE_MAX = 500
-AUCTION_STATES: tuple[AuctionState, ...] = get_args(AuctionState)
 AUCTION_KINDS: tuple[AuctionKind, ...] = get_args(AuctionKind)
-FINAL_AUCTION_STATES = ("sold", "unsold", "cancelled")
 
 HexDigest = Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{64}$")]
 PeerText = Annotated[str, msgspec.Meta(max_length=64)]

@@ -51,9 +51,6 @@ class Phases:
             self._states[task] = state
         return state
 
-    def count_left(self) -> int:
-        return len(self._states)
-
     def describe(self) -> str:
         """Summarise the states: `2 bidding, 5 working on 3 nodes`. A single task has no count."""
         counts = Counter(self._states.values())
