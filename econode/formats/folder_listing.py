@@ -10,8 +10,7 @@ path, of `[path, size, time of the last change in nanoseconds]`. A folder has th
 If an entry's content is sent, it is another file of the input, named `make_content_name(path)`, or
 part of a bundle. A bundle is a file called `BUNDLE_NAME`. For each of its files it has the length
 of the path (16 bits), the size (64 bits), the path and the content. A file called
-`EXECUTABLES_NAME` has the paths of the executable files, one on each line. Sellers of release 0.3.0
-ignore both.
+`EXECUTABLES_NAME` has the paths of the executable files, one on each line.
 
 The other entries come without content. A call that opens one of them gets the result `MISSING`, and
 the buyer sends the call again with those files. The module needs only the standard library.

@@ -157,8 +157,6 @@ class Program(Workload):
     """The offered files that the latest call has read."""
     read_twice: frozenset[str] = frozenset()
     """The offered files that both of the latest two calls have read."""
-    needs_single_files: bool = False
-    """Whether a seller has ignored a bundle, so that files must be sent one by one."""
     absent_modules: set[str] = field(default_factory=set)
     """Optional modules that this machine lacks too. Each reply lists them again."""
     packages: Packages | None = None

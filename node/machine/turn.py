@@ -37,7 +37,7 @@ class Turn:
         self.awaits_files = False
         """Whether an input is suspended until its buyer sends a file. No further one is begun."""
         self.may_freeze = False
-        """Whether the buyer waits for a frozen pack. Buyers of release 0.3.0 do not."""
+        """Whether the buyer waits for a frozen pack, as it does for one that is paid as it runs."""
         self._freeze_causes: set[str] = set()
         self._is_measuring = False
         self._freeze: Callable[[bool], None] | None = None

@@ -14,7 +14,7 @@ from crdt.items import CAPABILITIES_MAX, VALUE_BYTES_MAX
 from identity import schema
 
 LISTING = Place("econode", "listing")
-"""The namespace and the key of the listing. Earlier releases replicate it without reading it."""
+"""The namespace and the key of the listing."""
 
 
 class SellerListing(msgspec.Struct, frozen=True):

@@ -3,8 +3,8 @@
 They travel in order on a stream of their own, apart from consensus. The buyer pays by signing a
 running total of its tab (its prepaid payment channel with that seller).
 
-A call with a `run` id outlives its session: the next session resumes it. Nodes of release 0.3.0
-ignore the optional fields for that, and are never sent `Follow`, `Release` or `Charge`.
+A call outlives its session: the next session resumes it by its `run` id. A seller whose quote lacks
+`keeps_runs` gets no calls, and a buyer whose `BeginSession` lacks `runs` gets no session.
 """
 
 from typing import Annotated, Literal, get_args
@@ -18,7 +18,7 @@ from protocols.calls.rates import RATE_MAX, Rates
 from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
 
 FEATURE = "calls"
-"""The last part of the stream's protocol id. A peer of an earlier release declines it."""
+"""The last part of the stream's protocol id."""
 PIECE_BYTES_MAX = 128 << 10
 MESSAGE_BYTES_MAX = PIECE_BYTES_MAX + 8_192
 WINDOW_MAX = 512
@@ -110,6 +110,8 @@ class Quote(msgspec.Struct, frozen=True, tag="call-quote"):
     With `grows`, a call of this model may have a `ceiling`. With `takes_messages`, its input may be
     a request of Anthropic's API. With `queues`, a call may wait for long, and reserves no cover.
     A buyer that reads the `bid` pays its rate, and any other the posted `rates`.
+
+    Each flag must be sent wherever it applies, since buyers of release 0.7.0 depend on it.
     """
 
     capability: Digest

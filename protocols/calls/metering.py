@@ -48,12 +48,9 @@ the node. A line of output may have four times as many brackets.
 Path = Literal["chat/completions", "completions", "embeddings", "rerank", "tokenize", "messages"]
 PATHS: tuple[Path, ...] = get_args(Path)
 _GENERATING_PATHS = ("chat/completions", "completions", "messages")
-PATHS_NEEDING_LIMITS = ("rerank", "tokenize")
-"""The API paths that only sellers which take `Limits` support."""
 _NULL = msgspec.Raw(b"null")
-"""The default of fields that earlier releases ignore. Such fields are kept as raw JSON, so that no
-value which those releases accept is rejected here.
-"""
+"""The default of fields that are kept as raw JSON, so that no value of theirs makes a line
+invalid."""
 _Limit = Annotated[int, msgspec.Meta(ge=-1, le=OUTPUT_TOKENS_MAX)] | None
 
 
@@ -78,7 +75,7 @@ class ByteMeter:
     is_streamed = False
     """Whether the output is a model's stream of events."""
     has_limits = False
-    """Whether the buyer named `Limits`. Only such buyers understand discounts and usage reports."""
+    """Whether the buyer named `Limits`, as it does in each call of a model."""
 
     def __init__(self, data: bytes) -> None:
         self.inputs_max = len(data)
@@ -281,10 +278,7 @@ class TokenMeter(ByteMeter):
             choices = read_choices(line)
             self.finished_choices += sum(bool(choice.finish_reason) for choice in choices)
             size = sum(map(measure_choice, choices))
-            # Count `function_call` only with limits: earlier releases, which send no limits, do not
-            # count it, and both sides must reach the same count.
-            if self.has_limits:
-                size += sum(map(_measure_function_call, choices))
+            size += sum(map(_measure_function_call, choices))
             if self.path == "messages" and (message := read_message_line(line)).type:
                 if message.is_last:
                     self.finished_choices += 1

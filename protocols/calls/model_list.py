@@ -15,7 +15,7 @@ from protocols.calls.rates import RATE_MAX
 MODELS = Place("econode", "models")
 """The namespace and the key of the list."""
 DETAILS = Place("econode", "model-details")
-"""Where the `ModelDetails` are published, in a list that earlier releases ignore."""
+"""Where the `ModelDetails` are published."""
 TRAITS = Place("econode", "model-traits")
 MODELS_MAX = WITHDRAWN_MAX = 64
 LIST_BYTES_MAX = 16 * 1024

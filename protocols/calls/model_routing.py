@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from crdt.reputation import PPM
 from protocols.calls.messages import ModelLoad
-from protocols.calls.routing import HISTORY_MS, SPREAD_FACTOR, SellerRecord
+from protocols.calls.routing import SPREAD_FACTOR, SellerRecord
 
 OVERHEAD_TOKENS = 256
 """A server's fixed time for a request counts as that of so many tokens of input."""
@@ -54,14 +54,11 @@ class Demand:
     yields: bool = False
 
 
-def read_load(record: SellerRecord, inputs: int, now_ms: int) -> ModelLoad:
-    """A seller's load. Earlier releases state none, so the buyer's own measurement stands in."""
+def read_load(record: SellerRecord) -> ModelLoad:
+    """A seller's load. One that states none counts as idle and unmeasured."""
     if record.quote is not None and record.quote.load:
         return record.quote.load
-    is_known = record.under_way or now_ms < record.measured_ms + HISTORY_MS
-    first_byte_us = (record.first_byte_us or 0) if is_known else 0
-    input_us = first_byte_us // (inputs + OVERHEAD_TOKENS)
-    return ModelLoad(max(1, record.window // 2), 0, 0, input_us, 0)
+    return ModelLoad(max(1, record.window // 2), 0, 0, 0, 0)
 
 
 def list_unpaused(candidates: Sequence[Candidate], now_ms: int) -> list[Candidate]:

@@ -16,8 +16,8 @@ FUNDED_MAX = 16
 WEALTH_PARTS = 5
 """Funding ahead stops when cover and deposits reach 1/WEALTH_PARTS of the buyer's credits."""
 RENEW_MS = TERM_MS // 2
-"""A tab is renewed when only this much of its term is left. Sellers of release 0.2.0 stop serving
-when the term ends, so the remaining time must outlast an overnight outage of the committee.
+"""A tab is renewed when only this much of its term is left. The rest outlasts an overnight
+outage of the committee.
 """
 RENEWALS_MAX = 16
 """Each renewal must add at least one credit. A tab is therefore filled to this many credits below

@@ -37,8 +37,8 @@ class SellerRecord:
     """The seller's latest quote; None if it declined or has not answered."""
     window: int = 1
     slots: int = 1
-    context: int | None = None
-    """The model's context length, 0 if unknown; None if the seller accepts no token limits."""
+    context: int = 0
+    """The model's context length, or 0 if unknown."""
     under_way: int = 0
     first_byte_us: int | None = None
     """A moving average of the time to the first byte."""
@@ -48,10 +48,6 @@ class SellerRecord:
     paused_until_ms: int = 0
     note: str = ""
     """Why the seller last declined or failed."""
-    has_wide_tabs: bool = False
-    """Whether the seller honours any amount of the buyer's unspent prepaid credits."""
-    bills_cores: bool = False
-    """Whether its rate for time applies to each core that a call reserves."""
     quote: Quote | None = None
     """The seller's whole latest answer. It stays when `rates` is reset."""
     quoted_ms: int = 0

@@ -56,7 +56,7 @@ class Market:
 
     def list_quotes(self) -> list[Quote]:
         return [
-            Quote(x.peer, x.slots, RATE, bytes_per_s=x.bytes_per_s, keeps_runs=x.keeps_runs)
+            Quote(x.peer, x.slots, RATE, bytes_per_s=x.bytes_per_s)
             for x in self.sellers.values()
             if x.peer not in self.gone
         ]

@@ -12,7 +12,7 @@ from bisect import bisect
 from collections.abc import Collection, Iterable
 
 from econode.formats.file_list import FILES_MAX, decode_with_files, encode_with_files
-from econode.formats.folder_listing import FOLDER, Entry, Listing, make_content_name
+from econode.formats.folder_listing import FOLDER, Entry, Listing
 from econode.pool.calls import Call
 from econode.pool.capture.offer_contents import SMALL_BYTES, ContentUploader, Group
 from econode.pool.capture.offer_listing import Listed, Lister, read_entry
@@ -89,10 +89,7 @@ class Offer:
             reads.listed = Listed({})
             return
         wanted = self._select_sendable(call, names)
-        if program.needs_single_files:
-            groups = [frozenset([version]) for version in wanted.items()][:free_slots]
-        else:
-            groups = self._contents.group(wanted, free_slots)
+        groups = self._contents.group(wanted, free_slots)
         files += map(self._contents.upload, groups)
         reads.sent = frozenset(name for group in groups for name, _ in group)
         call.data = encode_with_files(files, body)
@@ -114,7 +111,7 @@ class Offer:
         """A supplied call's input. For a trusted seller it also has files that the call may open
         next, which saves round trips. Raises Error."""
         program = call.program
-        if not program.missed or program.needs_single_files or seller not in self.rules.trusted:
+        if not program.missed or seller not in self.rules.trusted:
             return call.data
         with self._lock:
             files, body = decode_with_files(call.data)
@@ -181,7 +178,7 @@ def note_read(call: Call, names: Collection[str]) -> None:
     program.read_last = frozenset(names)
 
 
-def handle_missing_files(call: Call, names: Collection[str]) -> str:
+def handle_missing_files(call: Call, names: Collection[str], seller: str) -> str:
     """Record the files that a call opened on a seller without having their content.
 
     Returns an empty string if the call should be sent again with those files, and otherwise the
@@ -190,23 +187,20 @@ def handle_missing_files(call: Call, names: Collection[str]) -> str:
     reads = call.reads
     program = call.program
     known = set(_select_files(reads.listing, names))
-    new = known - reads.missed - reads.sent
+    new = known - reads.missed
     reads.misses += 1
     _record_missed(call, new)
-    files = decode_with_files(call.data)[0]
-    # Sellers of release 0.3.0 ignore bundles.
-    input_names = {file.name for file in files}
-    ignored = {name for name in known & reads.sent if make_content_name(name) not in input_names}
-    program.needs_single_files |= bool(ignored)
-    reads.missed |= ignored
-    content_slots = FILES_MAX - 3  # the lock, the function and the listing take one each
-    exceeds_file_limit = program.needs_single_files and len(reads.missed) > content_slots
-    if (new or ignored) and not exceeds_file_limit:
+    if new:
         if reads.misses > (MISSES_MAX if program.runs_here else MISSES_REMOTE_ONLY_MAX):
             return "opens too many files one by one; pass their paths as arguments"
         return ""
-    if exceeds_file_limit or len(files) == FILES_MAX or not known:
-        return "reads more files in one call than a partner with an older Econode can take"
+    if not known or len(decode_with_files(call.data)[0]) == FILES_MAX:
+        return "reads more files in one call than a partner can take"
+    if known <= reads.sent:
+        return (
+            f"reads {min(known)!r}, which worker {seller} was sent but has not unpacked; its owner"
+            " must upgrade Econode"
+        )
     return (
         f"reads {min(known)!r}, which holds a key or cannot be read; to send it, name it in `files`"
     )

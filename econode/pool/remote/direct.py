@@ -257,7 +257,7 @@ class DirectSender:
         )
         if not self.is_connected:
             raise NotRunning("not-running", "the line to the node has closed")
-        terms = self._register_durable_run(progress) if seller.keeps_runs else b""
+        terms = self._register_durable_run(progress)
         request = Request(
             seller.peer, least_ms, terms, data, partial(self._handle_ending, progress)
         )

@@ -82,7 +82,6 @@ class Partners:
                 seller["rate"],
                 seller["note"],
                 seller["avoided"],
-                seller.get("keeps_runs", False),
                 seller.get("rank", 0),
                 seller.get("bytes_per_s", 0),
             )

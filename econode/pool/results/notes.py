@@ -64,7 +64,7 @@ class Notes(NamedTuple):
     failures: tuple[Failure, ...] = ()
     """The imports, file accesses and program starts that failed in a sandbox."""
     watched: bool = False
-    """Whether the seller could see all failures. Earlier releases report none."""
+    """Whether the seller could see all failures."""
 
 
 def parse_notes(raw: Any = None) -> Notes:

@@ -83,7 +83,7 @@ class Review:
             self._dispatch(Returned(call))
             return False
         if reply.missing is not None:
-            return self._review_unsent_files(call, reply)
+            return self._review_unsent_files(call, reply, outcome.executor)
         if (
             lacks := self.list_missing_resources(call, reply)
         ) and not self._review_missing_resources(call, reply, lacks):
@@ -127,8 +127,8 @@ class Review:
             self.mark_machine_dependent(program, lack.reason)
         return True
 
-    def _review_unsent_files(self, call: Call, reply: Reply) -> bool:
-        if not (reason := offer.handle_missing_files(call, reply.missing or ())):
+    def _review_unsent_files(self, call: Call, reply: Reply, seller: str) -> bool:
+        if not (reason := offer.handle_missing_files(call, reply.missing or (), seller)):
             self._dispatch(Returned(call))
             return False
         self.pin_locally(call.program, reason, "such calls fail")

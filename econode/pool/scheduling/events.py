@@ -93,7 +93,6 @@ class Quote(NamedTuple):
     rate: float
     note: str = ""
     is_avoided: bool = False
-    keeps_runs: bool = False
     rank: int = 0
     bytes_per_s: int = 0
 

@@ -186,8 +186,6 @@ class Seller:
     rate: float = 0.0
     rank: int = 0
     """Its place by price, expected finish and reputation; lower is better."""
-    keeps_runs: bool = False
-    """Whether its packs go on after their allowed time has passed, or the connection is lost."""
     bytes_per_s: int = 0
     """The measured speed of the link to it; 0 if unknown."""
     link_free_s: float = 0.0

@@ -52,7 +52,6 @@ class Roster:
             seller.rate = quote.rate
             seller.rank = quote.rank
             seller.bytes_per_s = quote.bytes_per_s
-            seller.keeps_runs = quote.keeps_runs
             if not quote.slots:
                 self._set_presence(seller, Presence.ABSENT, quote.note)
             elif quote.is_avoided and has_choice:

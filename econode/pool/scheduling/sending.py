@@ -47,6 +47,9 @@ def count_spare(state: State, workload: Workload, worth_s: float) -> int:
 
 def list_direct(state: State, workload: Workload) -> list[Account]:
     """List the accounts that get the workload in packs. Without any, it needs tasks."""
+    eligible = state.list_eligible(workload)
+    if state.policy.checks != "all":
+        return eligible
     timing = workload.timing
     is_long = timing.is_long
     if workload.runs_here and timing.local_call_s is None:
@@ -54,14 +57,8 @@ def list_direct(state: State, workload: Workload) -> list[Account]:
             state.now - workload.first_submitted_s > timings.LONG_SECONDS and not timing.call_s
         )
         is_long = is_long or has_run_long or state.policy.must_outlive
-    eligible = state.list_eligible(workload)
-    if is_long and state.is_trading and state.now >= workload.no_tasks_until_s:
-        eligible = [
-            account
-            for account in eligible
-            if account.seller.keeps_runs and state.policy.checks != "all"
-        ]
-    return [] if state.policy.checks == "all" and len(eligible) < 2 else eligible
+    needs_tasks = is_long and state.is_trading and state.now >= workload.no_tasks_until_s
+    return [] if needs_tasks or len(eligible) < 2 else eligible
 
 
 def list_serving(state: State, workload: Workload) -> list[Account]:

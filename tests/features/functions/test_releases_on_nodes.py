@@ -1,4 +1,4 @@
-"""A node of the release before runs and one of today's buy direct calls from each other."""
+"""A node of release 0.3.0, which keeps no runs, trades only tasks with one of today's."""
 
 import json
 import subprocess
@@ -42,7 +42,7 @@ def run_python(node, *words):
     return subprocess.check_output(command, cwd=node.root, env=environment, text=True)
 
 
-def test_each_release_buys_from_the_other(network):
+def test_direct_calls_are_refused_and_tasks_take_their_place(network):
     for seller in network.nodes:
         run_python(seller, "-m", "node.cli", "share", "on", "--home")
     for buyer in network.nodes:
@@ -50,5 +50,6 @@ def test_each_release_buys_from_the_other(network):
             wait_until(lambda: node.plan("native")["asks"], "an offer")
             assert run_python(buyer, "-c", BUYER) == "210\n"
             (job,) = node.ask("GET", "/v1/jobs")["jobs"]
-        assert job["tasks"] == 0
-        assert sum(each["calls"] for each in job["machines"] if each["seller"]) >= 20
+        assert job["tasks"] > 0
+    for node in network.nodes:
+        assert node.client.status().faults == 0

@@ -5,8 +5,6 @@ from types import SimpleNamespace
 
 import pytest
 import trio
-from msgspec import UNSET
-from msgspec.structs import replace
 
 from crdt.facts.resources import Needs, Resources
 from econode.formats.direct_packs import Head, encode_input
@@ -27,13 +25,12 @@ from node.machine.beat import read_trio_ms
 from node.problem import Problem
 from node.schemas.tokens import TokenOrder
 from node.services.files import Files
-from protocols.calls.messages import Quote
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
 from protocols.calls.tabs import UNSPENT_MAX
 from protocols.calls.timed import TimeMeter
 from protocols.economy.operations.operation import Transfer
-from tests.features.calls.test_cheats import play, rewrite
+from tests.features.calls.test_cheats import play
 from tests.features.calls.test_worlds import repeatable  # noqa: F401
 from tests.features.calls.world import pass_time
 
@@ -108,10 +105,6 @@ def simulated(monkeypatch):
     )
 
 
-def quote_as_old(sim):
-    rewrite(sim, Quote, lambda quote: replace(quote, wide_tabs=UNSET, per_core=UNSET))
-
-
 @pytest.mark.parametrize(("slots", "count"), [(64, 64), (256, 256), (256, 1)])
 def test_a_first_wave_runs_at_once_with_full_allowances(tmp_path, slots, count):
     async def story(sim, _):
@@ -125,13 +118,11 @@ def test_a_first_wave_runs_at_once_with_full_allowances(tmp_path, slots, count):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize("cause", ["old seller", "limit", "poor", "no committee"])
+@pytest.mark.parametrize("cause", ["limit", "poor", "no committee"])
 def test_cover_that_cannot_grow_is_divided_among_the_slots(tmp_path, cause):
     async def story(sim, _):
         partner = Partner(sim, 64, 2_000)
-        if cause == "old seller":
-            quote_as_old(sim)
-        elif cause == "limit":
+        if cause == "limit":
             sim.nodes["alice"].config = Config(calls=Calls(prepaid_max=300))
         elif cause == "poor":
             free = sim.world.state.stake.get(sim.world.keys["alice"], "free")
@@ -160,13 +151,10 @@ def test_without_escrow_a_wave_is_not_paid_in_advance(tmp_path):
     play(tmp_path, story, 5)
 
 
-@pytest.mark.parametrize("poses_as_old", [False, True])
-def test_a_new_session_signs_no_wide_cover_away(tmp_path, poses_as_old):
+def test_a_new_session_signs_no_wide_cover_away(tmp_path):
     async def story(sim, _):
         partner = Partner(sim, 64)
         await partner.buy(64)
-        if poses_as_old:
-            quote_as_old(sim)
         await sim.restart("alice", forgets=True)
         await partner.buy(1)
         assert sim.read_tab("alice")[0] == 65 * 2 * MICRO
@@ -201,14 +189,11 @@ def test_a_lone_call_may_use_the_whole_budget(tmp_path):
     play(tmp_path, story)
 
 
-@pytest.mark.parametrize(("is_old", "credits"), [(False, 8), (True, 2)])
-def test_a_pack_pays_for_its_cores_unless_one_side_is_old(tmp_path, is_old, credits):
+def test_a_pack_pays_for_its_cores(tmp_path):
     async def story(sim, _):
-        if is_old:
-            quote_as_old(sim)
         (pack,) = await Partner(sim, 8).buy(1, cores=4)
-        assert (pack.paid.price, pack.paid.outputs) == (credits * MICRO, 20_000)
-        assert sim.read_tab("m1")[0] == credits * MICRO
+        assert (pack.paid.price, pack.paid.outputs) == (8 * MICRO, 20_000)
+        assert sim.read_tab("m1")[0] == 8 * MICRO
 
     play(tmp_path, story)
 
@@ -219,10 +204,3 @@ def test_a_pack_pays_for_its_cores_unless_one_side_is_old(tmp_path, is_old, cred
 def test_slots_follow_the_needs(needs, slots):
     sellers = make_sellers({b"m1": Resources(50, 100, 32)})
     assert sellers.count_slots(SellerRecord(b"m1", slots=16), needs) == slots
-
-
-@pytest.mark.parametrize(("cores", "paid"), [(4, 1), (8, 8)])
-def test_a_new_seller_costs_no_more_than_an_old_one_that_could_run_the_pack(cores, paid):
-    sellers = make_sellers({b"old": Resources(cores=4), b"new": Resources(cores=8)})
-    records = {x: SellerRecord(x, Partner.rates, bills_cores=x == b"new") for x in (b"old", b"new")}
-    assert sellers.count_paid_cores(SimpleNamespace(records=records), Needs(cores=cores)) == paid

@@ -132,15 +132,6 @@ async def test_a_message_moves_to_a_seller_of_the_other_kind(autojump_clock, tmp
     assert [text.count(x) for x in (b": message_start", b"word", b": message_delta")] == [1, 1, 1]
 
 
-async def test_a_seller_without_growth_gets_fixed_limits(autojump_clock, tmp_path):
-    def hide(message):
-        assert not isinstance(message, messages.Charge)
-        return replace(message, grows=UNSET) if isinstance(message, messages.Quote) else message
-
-    async with trading(tmp_path, hide) as sim:
-        assert (await ask(sim)).paid.outputs == 8_192
-
-
 async def test_a_buyer_that_signs_no_charge_gets_only_its_first_ceiling(
     autojump_clock, tmp_path, monkeypatch
 ):

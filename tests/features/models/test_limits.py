@@ -123,14 +123,12 @@ async def test_the_discount_covers_only_cached_tokens_that_are_billed(inputs, ca
     assert work.discount == cached * (1_000 - 50)
 
 
-async def test_a_call_in_the_older_form_of_tools_is_billed_to_buyers_that_count_it():
+async def test_a_call_in_the_older_form_of_tools_is_billed():
     pieces = [{"function_call": {"name": "f", "arguments": "{}"}}]
     usage = {"prompt_tokens": 9, "completion_tokens": 7}
-    for limits, billed in ((Limits(99, 99), 7), (None, 0)):
-        _, work = await Upstream(make_stream(*pieces, usage=usage)).ask(
-            make_meter(stream=True), limits
-        )
-        assert work.count_units() == (9, billed)
+    upstream = Upstream(make_stream(*pieces, usage=usage))
+    _, work = await upstream.ask(make_meter(stream=True), Limits(99, 99))
+    assert work.count_units() == (9, 7)
 
 
 async def test_a_server_that_ignores_the_newer_limit_gets_the_older_one_too():
@@ -150,7 +148,7 @@ async def test_output_that_the_buyer_never_sees_counts_against_it_beyond_its_lim
         assert upstream.seen.get("max_tokens") == limit
 
 
-def test_fields_that_earlier_releases_skip_make_no_seller_a_cheat():
+def test_odd_values_of_raw_fields_make_no_seller_a_cheat():
     meter = make_meter(stream=True)
     meter.narrow(Limits(99, 99))
     assert meter.feed(b'{"choices":[{"stop_reason":1e999,"delta":{"function_call":"\xff"}}]}\n')

@@ -1,4 +1,4 @@
-"""Nodes of release 0.4.0, which has no queue, trade commands with this one's and become them."""
+"""Nodes of release 0.4.0, which has no queue, keep their unfetched jobs through an upgrade."""
 
 import os
 import re
@@ -13,10 +13,8 @@ from devnet.bench.jobs.lab import Lab
 from devnet.processes import stop_all
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.system.releases import unpack_release
-from tests.waiting import wait_until
 
 ROOT = Path(__file__).parents[3]
-POSTED_PRICE = 0.1
 PARTNERS = {"ann": "bob", "bob": "ann"}
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
@@ -92,54 +90,27 @@ def open_old_pair(folder, commit):
         assert pair.count_burned() == 0
 
 
-@pytest.fixture(scope="module")
-def pair(tmp_path_factory):
-    """Ann's node is old, and Bob's new. Each has an unfetched job from when both were old."""
-    with closing(Pair(tmp_path_factory.mktemp("releases"))) as pair:
+@pytest.fixture
+def pair(tmp_path):
+    """Two old nodes, each with an unfetched job."""
+    with closing(Pair(tmp_path)) as pair:
         pair.pair()
         pair.run("bob", "exec", "-y", "true")
         for name in pair.names:
             job = pair.detach(name, "echo logged; cp a.txt before.csv")
             pair.from_before[name] = pair.wait_done(name, job)
-        pair.restart_as_new("bob")
         yield pair
 
 
-@pytest.mark.parametrize("buyer", PARTNERS)
-def test_the_releases_buy_from_each_other(pair, buyer):
-    pair.run(buyer, "exec", "-y", "cp", "a.txt", "plain.csv")
-    job = pair.detach(buyer, "cp b.txt detached.csv")
-    pair.wait_done(buyer, job)
-    pair.run(buyer, "job", "fetch", job)
-    assert ("too old" in pair.run(buyer, "job", "show", job)) == (buyer == "bob")
-    pair.run(buyer, "exec", "-y", "--each", "*.txt", "cp", "{}", "{}.csv")
-    stems = "plain", "detached", "a.txt", "b.txt"
-    assert [pair.read(buyer, f"{stem}.csv") for stem in stems] == list("abab")
-
-
-def test_an_old_buyers_job_waits_through_a_restart_and_pays_the_posted_price(pair):
-    def list_states():
-        return [job["state"] for job in pair.get("bob", "queue")["own"]["jobs"]]
-
-    pair.detach("ann", "sleep 600", pair.get("bob", "queue")["own"]["cores"])
-    job = pair.detach("ann", "sleep 1; echo once >> waited.csv")
-    wait_until(lambda: list_states() == ["running", "queued"], "a full seller", 60)
-    pair.restart_as_new("bob")
-    (bill,) = pair.wait_done("ann", job)["machines"]
-    assert bill["paid"] == pytest.approx(POSTED_PRICE * bill["run_ms"] / 1_000, rel=0.01)
-    assert bill["paid"] > 0
-    pair.run("ann", "job", "fetch", job)
-    assert pair.read("ann", "waited.csv") == "once\n"
-
-
 def test_unfetched_jobs_outlast_both_upgrades(pair):
-    """This comes last, since it leaves no old node."""
-
     def has_fetched_all(node):
         return not any(job["unfetched"] for job in node.jobs.list()["jobs"])
 
-    pair.restart_as_new("ann")
-    pair.restart_as_new("bob")  # it would otherwise ask Ann again only after a long pause
+    stop_all(list(pair.nodes.values()))
+    pair.releases = dict.fromkeys(pair.names, ROOT)
+    pair.environment["PYTHONPATH"] = str(ROOT)
+    for name in pair.names:
+        pair.start(name)
     for name, before in pair.from_before.items():
         job = before["id"][:12]
         shown = pair.get(name, f"jobs/{job}")

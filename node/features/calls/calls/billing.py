@@ -242,7 +242,7 @@ class Billing:
 
     def send_bill(self, run: SoldRun, follower: Follower) -> None:
         due = max(0, run.compute_price() - follower.charged)
-        price = self._cap_to_cover(run, follower, due) if follower.session.keeps_runs else due
+        price = self._cap_to_cover(run, follower, due)
         run.discount += due - price
         self.lost += due - price
         charged = follower.charged

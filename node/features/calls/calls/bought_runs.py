@@ -1,8 +1,8 @@
 """Looks after a buyer's calls while they run: resumes them, raises their ceilings, and gives them
 up if another seller would be sooner.
 
-A run is a call that is paid by time at a seller that keeps runs. It is unattended while no program
-waits for it: after a restart of this node, or if its program has asked to keep it and has ended.
+A run is a call that is paid by time as it goes. It is unattended while no program waits for it:
+after a restart of this node, or if its program has asked to keep it and has ended.
 Such a run is still paid for, and its result stays at the seller.
 """
 
@@ -182,7 +182,6 @@ class BoughtRuns:
     def _make_unattended(self, run: BoughtRun) -> Exchange:
         """Make a run unattended. That takes a new session, since output may be on its way."""
         deal = self._deals.get(run.seller)
-        deal.keeps_runs = True
         self._deals.interrupt(deal, "a program has left", "well")
         deal.delivered.pop(run.id, None)
         if (former := self._find_exchange(run)) is not None:

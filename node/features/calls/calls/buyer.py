@@ -50,6 +50,7 @@ from protocols.calls.routing import SellerRecord
 MARKETS_MAX = 64
 """The most capabilities and models whose sellers are tracked at a time."""
 _BILL_SECONDS = 2.0
+_SELLER_TOO_OLD = "its release is too old for direct calls; its owner must upgrade Econode"
 
 
 async def _wait_for_bill(exchange: Exchange) -> None:
@@ -120,6 +121,8 @@ class Buyer:
         if not isinstance(message, messages.Quote):
             self.deals.handle(peer, message)
             return
+        if not message.keeps_runs:
+            message = messages.Quote(message.capability, None, 1, _SELLER_TOO_OLD)
         for listener in self._node.services.list_of(QuoteListener):
             listener.note_quote(peer, message)
         if (market := self.markets.get(message.capability)) is not None:
@@ -277,7 +280,7 @@ class Buyer:
     ) -> Exchange:
         order = search.order
         began = trio.current_time()
-        exchange = self._make_exchange(search, deal, record, price_max)
+        exchange = self._make_exchange(search, record, price_max)
         exchange.may_move = lambda: (
             order.may_move
             and not (deliver and exchange.first_at)
@@ -302,12 +305,10 @@ class Buyer:
         exchange.pieces = collected
         return exchange
 
-    def _make_exchange(
-        self, search: Search, deal: Deal, record: SellerRecord, price_max: int
-    ) -> Exchange:
+    def _make_exchange(self, search: Search, record: SellerRecord, price_max: int) -> Exchange:
         order = search.order
         assert record.rates is not None
-        run = order.run if deal.keeps_runs else None
+        run = order.run
         data = search.choose_input(record)[0]
         is_preferred = search.gets_preferred(record)
         ceiling = None

@@ -129,11 +129,6 @@ class Deals:
             return 0
         return min(granted, self._debts.count_affordable(deal.seller))
 
-    def quotes_wide_tabs(self, seller: bytes) -> bool:
-        """Whether a seller has said that it honours any unspent cover in escrow."""
-        records = (market.records.get(seller) for market in self._markets.values())
-        return any(record and record.has_wide_tabs for record in records)
-
     def wake(self) -> None:
         """Wake the calls that wait for a seller, so that they choose again."""
         for market in self._markets.values():
@@ -199,7 +194,6 @@ class Deals:
             deal.account.adopt(ready.account)
             self._store_total(deal.account)
         deal.is_ready = True
-        deal.keeps_runs = ready.runs is not UNSET
         received = {call.run: call.received for call in ready.runs or ()}
         wanted = {call.id for call in deal.exchanges.values()} | deal.delivered.keys()
         if given_up := received.keys() - wanted:
@@ -217,7 +211,7 @@ class Deals:
                 exchange.cancelled_at = trio.current_time()
                 _fit_last_bill(exchange)
             self.follow(deal, exchange)
-        elif exchange.paid or exchange.meter.size or not deal.keeps_runs:
+        elif exchange.paid or exchange.meter.size:
             self.end(deal, exchange, Unpaid("it has lost the call, probably by a restart"))
         elif exchange.data is None or exchange.cancelled_at is not None or self.nursery is None:
             self.end(deal, exchange, Unpaid("it does not have the call", may_repeat=True))
@@ -230,10 +224,8 @@ class Deals:
         if gone.reason == "unknown" and not deal.is_ready and self.nursery is not None:
             self.nursery.start_soon(self._begin_later, deal, gone.session)
             return
-        is_over = self._totals.has_term_ended(deal.tab.terms.buyer, deal.seller)
-        is_blameless = deal.is_ready and (deal.exchanges or deal.keeps_runs or is_over)
         detail = replace_unprintable(gone.detail) or "it has lost the session"
-        self.interrupt(deal, detail, "well" if is_blameless else "failed")
+        self.interrupt(deal, detail, "well" if deal.is_ready else "failed")
 
     def on_away(self, peer: bytes) -> None:
         if (deal := self.all.get(peer)) is not None:
@@ -250,7 +242,7 @@ class Deals:
             return
         deal.session = None
         deal.is_ready = False
-        is_resumed = deal.keeps_runs and verdict != "cheated"
+        is_resumed = verdict != "cheated"
         if verdict != "well" and not (is_resumed and deal.exchanges):
             for market in self._markets.values():
                 if record := market.records.get(deal.seller):
@@ -271,8 +263,7 @@ class Deals:
                 del self.all[seller]
 
     def _ping_or_time_out(self, deal: Deal, session: int, now: float) -> None:
-        is_resumed = deal.keeps_runs and deal.exchanges
-        limit_s = RESUMED_SILENCE_SECONDS if is_resumed else SILENCE_SECONDS
+        limit_s = RESUMED_SILENCE_SECONDS if deal.exchanges else SILENCE_SECONDS
         cancel_times = (
             exchange.cancelled_at or now for exchange in deal.exchanges.values() if deal.is_ready
         )
@@ -313,7 +304,7 @@ class Deals:
                 piece,
                 more,
                 limits=exchange.limits or UNSET,
-                run=exchange.id if deal.keeps_runs else UNSET,
+                run=exchange.id,
                 ceiling_ms=run.ceiling_ms if run else UNSET,
                 limit_ms=run.limit_ms if run else UNSET,
                 ceiling=exchange.ceiling.amount if exchange.ceiling else UNSET,
@@ -480,7 +471,7 @@ class Deals:
         for id_ in ids:
             deal.delivered.pop(id_, None)
             self.runs.remove(id_)
-        if deal.session is not None and deal.is_ready and deal.keeps_runs:
+        if deal.session is not None and deal.is_ready:
             self._wire.send(deal.seller, messages.Release(deal.session, tuple(ids)))
 
     def take_pieces(self, exchange: Exchange) -> list[bytes]:

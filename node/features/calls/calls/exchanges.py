@@ -150,7 +150,6 @@ class Deal:
     account: Tab
     session: int | None = None
     is_ready: bool = False
-    keeps_runs: bool = False
     exchanges: dict[int, Exchange] = field(default_factory=dict)
     delivered: dict[bytes, BoughtRun] = field(default_factory=dict)
     """The runs whose results the seller must keep until their programs have them."""

@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 
 import trio
-from msgspec import UNSET
 
 from econode.text.json_text import can_be_seen
 from identity.errors import InvalidKey
@@ -76,9 +75,7 @@ class Market:
             record.rates = quote.rates
             record.window = quote.window
             record.slots = quote.slots or 1
-            record.context = None if quote.context is UNSET else quote.context
-            record.has_wide_tabs = bool(quote.wide_tabs)
-            record.bills_cores = bool(quote.per_core)
+            record.context = quote.context or 0
             if quote.load and not self.is_deciding:
                 self.lot.unpark_all()
 

@@ -33,10 +33,6 @@ class Order:
     data: bytes
     make_meter: Callable[[bytes], ByteMeter] = ByteMeter
     conversation: bytes | None = None
-    shorten: Callable[[int], bytes] | None = None
-    """Given a number of output tokens, returns the input rewritten to ask for at most that many. It
-    is used when the caller cannot afford more, and no seller accepts `Limits`.
-    """
     judge: Callable[[bytes, Rates], str] = lambda *_: ""
     """Given a seller and its quoted rates, returns the reason to refuse them, or an empty string to
     accept them.
@@ -49,15 +45,13 @@ class Order:
     on_paid: Callable[[Paid], None] = lambda _: None
     """Receives the bill, even for a cancelled call."""
     message: bytes | None = None
-    """The input for sellers that take Anthropic's API; `data` is then its translation."""
+    """A request of Anthropic's API, which sellers get in place of `data`. That is then its
+    translation to a chat, by which their prices are compared."""
     preferred: bytes | None = None
     """A variant of `data` that sellers get first. One that rejects it gets `data`, and is not at
     fault."""
     is_rated: bool = True
     """Whether a paid answer counts for its seller's reputation. If not, the caller decides."""
-    needs_limits: bool = False
-    """Whether the input may go only to sellers that accept `Limits`, since others would not
-    understand it."""
     silence_s: float = math.inf
     """A seller that sends no output for this long has failed."""
     explain: Callable[[Unpaid], Problem] = explain_rejection

@@ -102,11 +102,6 @@ class Outlook:
             return "it is not connected"
         if record.quote is None:
             return "it has not answered yet"
-        if not record.quote.keeps_runs:  # release 0.3.0 quotes only for a named ware
-            has_offer = self._node.main.chain.state.get_offer(record.seller)
-            if has_offer:
-                return ""
-            return "its release cannot say whether it sells now"
         if record.rates:
             return ""
         return record.note or "it sells nothing now"

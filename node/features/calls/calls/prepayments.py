@@ -162,14 +162,9 @@ class Prepayments:
         seller_share = (total - set_aside) * demand.slots // demand.all_slots
         possible = tab.unspent + total - set_aside - unspent - pending
         ceiling = UNSPENT_MAX
-        if self._allows_wide_tab(seller):
+        if main.committee.rules.escrowed_tabs:
             ceiling *= min(demand.slots, SLOTS_MAX)
         return min(seller_share, possible, ceiling)
-
-    def _allows_wide_tab(self, seller: bytes) -> bool:
-        if not self._node.main.committee.rules.escrowed_tabs:
-            return False
-        return self._deals.quotes_wide_tabs(seller)
 
     def _plan_for_packs(self, tab: Tab, demand: Demand) -> int:
         """The credits to add so that a tab covers its packs, and half as many again."""

@@ -29,7 +29,6 @@ class Session:
 
     number: int
     account: SellerTab | None
-    keeps_runs: bool
     runs: "dict[int, SoldRun]" = field(default_factory=dict)
     windows: dict[bytes, int] = field(default_factory=dict)
     """By capability: the largest window that has applied in this session. The seller keeps
@@ -70,7 +69,6 @@ class SoldRun:
     rates: Rates
     limits: Limits | None = None
     state: RunState = RunState.RECEIVING
-    is_durable: bool = True
     is_timed: bool = False
     is_stored: bool = False
     """Whether it outlives a restart even while unfinished; see `stored_calls`."""

@@ -29,7 +29,7 @@ from node.problem import Problem
 from node.services.avoided import AVOIDED, suggest_unavoiding
 from protocols.bounded import put_newest
 from protocols.calls import routing
-from protocols.calls.limits import OUTPUT_TOKENS_MIN, fit_limits, plan_initial_ceiling
+from protocols.calls.limits import fit_limits, plan_initial_ceiling
 from protocols.calls.metering import ByteMeter, Limits, TokenMeter
 from protocols.calls.rates import MICRO, Rates, compute_max_price, round_up
 from protocols.calls.routing import SellerRecord
@@ -86,33 +86,29 @@ class Search:
 
     def choose_input(self, record: SellerRecord) -> tuple[bytes, ByteMeter]:
         """The input that a seller gets, and the meter by which to price it."""
-        variant = self.order.preferred if self.gets_preferred(record) else None
-        if record.quote and record.quote.takes_messages:
-            variant = self.order.message or variant
+        preferred = self.order.preferred if self.gets_preferred(record) else None
+        variant = self.order.message or preferred
         if variant is None:
             return self.order.data, self.meter
         self._variant_meter = self._variant_meter or self.order.make_meter(variant)
         return variant, self._variant_meter
 
     def gets_preferred(self, record: SellerRecord) -> bool:
-        """A seller that takes no limits gets `data`, which may have been shortened for it."""
         is_plain = record.seller in self.plain or self._began_ms < record.plain_until_ms
-        is_plain = is_plain or record.context is None
         return self.order.preferred is not None and not is_plain
 
     def price(self, record: SellerRecord, rates: Rates, budget: int) -> int:
-        """The most that the call may cost at a seller. If the seller accepts token limits, they are
-        chosen to keep the price within `budget` where possible. If the payment can grow there, this
-        is only the first ceiling."""
+        """The most that the call may cost at a seller. A model's token limits are chosen to keep
+        the price within `budget` where possible. If the payment can grow with the answer, this is
+        only the first ceiling."""
         meter = self.choose_input(record)[1]
         self.budgets.pop(record.seller, None)
         self.limits[record.seller] = None
-        if record.context is None or not isinstance(meter, TokenMeter):
+        if not isinstance(meter, TokenMeter):
             return compute_max_price(rates, meter)
         limits = self.limits[record.seller] = fit_limits(meter, rates, record.context, budget)
         price_max = rates.compute_price(limits.inputs, limits.outputs)
-        grows = record.quote and record.quote.grows and meter.outputs_max
-        if grows and price_max <= (self.second_price_max or price_max):
+        if meter.outputs_max and price_max <= (self.second_price_max or price_max):
             self.budgets[record.seller] = budget
             self.limits[record.seller], price_max = plan_initial_ceiling(
                 meter, rates, record.context, budget
@@ -242,21 +238,13 @@ class SellerFinder:
                 continue
             initial_pause_ms = search.initial_pauses_ms.setdefault(seller, record.paused_until_ms)
             has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
-            if order.needs_limits and record.context is None:
-                record.note = "its release is too old for this request"
-            elif objection := order.judge(seller, record.rates):
+            if objection := order.judge(seller, record.rates):
                 record.note = objection
             elif search.tries[seller] < TRIES_PER_SELLER and not has_failed:
                 eligible.append((record, order.choose_rates(record.rates)))
         cap = self._node.config.calls.credits_max * MICRO
         credits_left = self._spending.find_remaining_micro(search.asker)
         budget = cap if credits_left is None else min(cap, credits_left)
-        if (
-            eligible
-            and order.shorten is not None
-            and all(record.context is None for record, _ in eligible)
-        ):
-            self._shorten(search, [rates for _, rates in eligible], budget)
         priced = [(record, search.price(record, rates, budget)) for record, rates in eligible]
         search.lowest_price_over_limit = min(
             (price_max for _, price_max in priced if price_max > cap), default=None
@@ -281,25 +269,6 @@ class SellerFinder:
     def _is_ready(self, record: SellerRecord, price_max: int) -> bool:
         deal = self._deals.get(record.seller)
         return deal.is_ready and deal.tab.covers(price_max)
-
-    def _shorten(self, search: Search, rates: list[Rates], credits_left: int) -> None:
-        """If the caller cannot afford the longest possible answer even at the cheapest seller,
-        rewrite the input to ask for only as many tokens as it can afford.
-        """
-        order = search.order
-        meter = search.meter
-        cheapest = min(rates, key=lambda quoted: compute_max_price(quoted, meter))
-        if (
-            order.shorten is not None
-            and compute_max_price(cheapest, meter) > credits_left
-            and cheapest.per_output
-        ):
-            spare = credits_left - cheapest.compute_price(
-                meter.inputs_max + 2 * OUTPUT_TOKENS_MIN, 0
-            )
-            if spare // cheapest.per_output >= OUTPUT_TOKENS_MIN:
-                order.data = order.shorten(spare // cheapest.per_output)
-                search.meter = order.make_meter(order.data)
 
     def _wait_or_refuse(self, search: Search) -> None:
         """Handle a call with no seller left: raise Problem, unless quotes may still arrive."""

@@ -5,7 +5,6 @@ A buyer begins a session, sends calls in it, and pays each bill by signing a new
 ware is a capability or model on sale.
 """
 
-import secrets
 from collections.abc import Iterator
 
 import trio
@@ -14,6 +13,7 @@ from msgspec import UNSET
 from econode.formats.direct_packs import read_head
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
+from identity.keys import compute_peer_id
 from node.features.calls.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.calls.debts import Debts
 from node.features.calls.calls.load_reports import LoadReports
@@ -30,7 +30,7 @@ from node.place import NodeContext
 from node.service_set import Sample
 from protocols.calls import messages
 from protocols.calls.accounts import ACCOUNT_TAB
-from protocols.calls.messages import PIECE_BYTES_MAX, RUN_ID_BYTES, RUNS_MAX
+from protocols.calls.messages import PIECE_BYTES_MAX, RUNS_MAX
 from protocols.calls.metering import BODY_BYTES_MAX
 from protocols.calls.rates import MICRO
 from protocols.calls.selling import choose_window
@@ -314,8 +314,15 @@ class Seller:
         return terms
 
     def _begin_session(self, buyer: bytes, begin: messages.BeginSession) -> None:
+        if begin.runs is UNSET:
+            detail = (
+                f"the buyer's release is too old; upgrade Econode on {compute_peer_id(buyer)},"
+                " and restart its node"
+            )
+            self._wire.send(buyer, messages.Gone(begin.session, "lost", detail))
+            return
         terms = self._find_tab(buyer, begin.total)
-        has_account = bool(begin.account) and begin.runs is not UNSET and self._debts.is_usable
+        has_account = bool(begin.account) and self._debts.is_usable
         # If the two ledgers differ and the committee works, they will agree in a moment.
         needs_no_tab = bool(begin.runs) and not self._totals.read_cover(buyer, self._me).credits
         needs_no_tab = needs_no_tab or buyer in self._node.own_machines
@@ -337,8 +344,8 @@ class Seller:
         customer = self.customers.setdefault(buyer, Customer(buyer))
         customer.till = till
         customer.has_account = has_account
-        customer.session = Session(begin.session, account, begin.runs is not UNSET)
-        self._reconcile_runs(customer, begin.runs or (), new_on_tab + new_on_account)
+        customer.session = Session(begin.session, account)
+        self._reconcile_runs(customer, begin.runs, new_on_tab + new_on_account)
         known = tuple(
             messages.KnownRun(run.id, None if run.has_input else run.input_bytes)
             for run in customer.runs.values()
@@ -346,7 +353,7 @@ class Seller:
         ready = messages.Ready(
             begin.session,
             till.signed if till else begin.total,
-            known if customer.session.keeps_runs else UNSET,
+            known,
             account.signed if account else UNSET,
         )
         self._wire.send(buyer, ready)
@@ -380,21 +387,16 @@ class Seller:
         self.billing.note_loss(customer.buyer, unpaid - backing)
 
     def _end_session(self, buyer: bytes, reason: str = "") -> None:
-        """End a session, and those of its calls that have no run id. If `reason` is given, it is
-        sent to the buyer."""
+        """End a session, but not its runs. If `reason` is given, it is sent to the buyer."""
         customer = self.customers.get(buyer)
         if customer is None or (session := customer.session) is None:
             return
         customer.session = None
-        lost = 0
         for run in list(session.runs.values()):
             # The buyer's next program knows nothing of this run, and needs the whole window.
             if run.is_paid_as_it_runs and not (run.follower and run.follower.offset):
                 run.is_in_window = False
             self._runs.detach(run)
-            if not run.is_durable:
-                lost += self._runs.drop(run)
-        self.billing.note_loss(buyer, lost)
         if reason:
             self._wire.send(buyer, messages.Gone(session.number, "lost", reason))
 
@@ -443,31 +445,29 @@ class Seller:
             self._answer_ping(customer, session)  # on a slow line, pings queue behind the input
 
     def _open_run(self, customer: Customer, session: Session, call: messages.Call) -> SoldRun:
-        if call.run and call.run in customer.runs:
+        if call.run is UNSET:
+            raise InvalidSchema("a call without the id of a run")
+        if call.run in customer.runs:
             raise InvalidSchema("a call with the id of another run")
         if len(customer.runs) >= RUNS_MAX:
             raise InvalidSchema(f"more than {RUNS_MAX} runs")
         run = SoldRun(
             customer,
-            call.run or secrets.token_bytes(RUN_ID_BYTES),
+            call.run,
             call.capability,
             call.rates,
             call.limits or None,
-            is_durable=bool(call.run) and session.keeps_runs,
             ceiling_ms=call.ceiling_ms or 0,
             limit_ms=call.limit_ms or 0,
         )
-        if call.ceiling is not UNSET and run.limits and run.is_durable:
+        if call.ceiling is not UNSET and run.limits:
             run.ceiling = SoldCeiling(call.ceiling, call.budget or 0)
         customer.runs[run.id] = run
         self._runs.attach(run, Follower(session, call.call, 0))
         return run
 
     def _refuse(self, run: SoldRun, reason: str) -> None:
-        if run.is_durable:
-            self._runs.fail(run, CallFailed("failed", reason))
-        else:
-            self._end_session(run.customer.buyer, reason)
+        self._runs.fail(run, CallFailed("failed", reason))
 
     def _start_run(self, session: Session, run: SoldRun) -> None:
         buyer = run.customer.buyer
@@ -507,7 +507,7 @@ class Seller:
 
     def _accepts_rates(self, run: SoldRun, ware: Ware, data: bytes) -> bool:
         """Whether a call names the ware's rates, or those for all the cores that it reserves.
-        Buyers of release 0.3.0 always name the rates of one core."""
+        A buyer of release 0.7.0 may name the rates of one core for any pack."""
         if stored := self._wares.find_stored(run.capability):
             return stored.accepts_rates(run.customer.buyer, ware.rates, run.rates, data)
         if run.rates == ware.rates:

@@ -52,7 +52,7 @@ class SoldRuns:
         work = run.work = Work(run.customer.buyer, data, meter, partial(self._emit, run, meter))
         run.change_state(RunState.QUEUED)
         run.is_timed = meter.is_timed
-        if not (run.is_timed and run.is_durable):
+        if not run.is_timed:
             run.limit_ms = 0
         if run.is_paid_as_it_runs:
             run.ceiling_ms = max(run.ceiling_ms, meter.outputs_max)
@@ -94,9 +94,8 @@ class SoldRuns:
         if run.is_stored and work.turn is not None:
             run.ran_ms = max(0, math.ceil(1_000 * work.turn.used_s))
         run.files = work.files
-        if work.meter.has_limits:  # other buyers always sign for the full price
-            run.discount = work.discount
-            run.report = work.report
+        run.discount = work.discount
+        run.report = work.report
         if run.ceiling is not None and (excess := run.compute_price() - run.ceiling.amount) > 0:
             run.discount += excess
             run.ceiling.on_excess(excess)
@@ -248,8 +247,6 @@ class SoldRuns:
             return
         run.customer.release(run)
         run.is_in_window = False
-        if not run.is_durable:
-            self.drop(run)
         ids = follower.session.number, follower.call
         detail = failure.detail[:DETAIL_CHARS_MAX]
         fail = messages.Fail(*ids, failure.failure, detail, failure.code, failure.report or UNSET)

@@ -88,10 +88,7 @@ class Choice:
         is_stale = any(now_ms >= record.quoted_ms + WATCH_MS for record, _ in priced)
         if is_stale and len(self._grades) > 1 and self._are_quotes_pending():
             return None
-        candidates = [
-            Candidate(record, read_load(record, self._input_tokens, now_ms), price)
-            for record, price in priced
-        ]
+        candidates = [Candidate(record, read_load(record), price) for record, price in priced]
         if (own := self._describe_own()) is not None:
             candidates.append(own)
         candidates = list_unpaused(candidates, now_ms)

@@ -54,7 +54,6 @@ from node.services.avoided import suggest_unavoiding
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
     OUTPUT_TOKENS_USUAL,
-    PATHS_NEEDING_LIMITS,
     Path,
     TokenMeter,
     compute_model_id,
@@ -373,7 +372,6 @@ class ModelService:
         name = meter.request.model
         message = join_request(meter.path, meter.body) if meter.path == "messages" else None
         meter = _translate_to_chat(meter)
-        is_unlimited = meter.outputs_max > 0 and meter.request.get_limit() is None
         return Order(
             compute_model_id(name),
             name,
@@ -381,11 +379,9 @@ class ModelService:
             join_request(meter.path, meter.body),
             TokenMeter,
             conversation=_compute_conversation_id(meter),
-            shorten=partial(_limit_output, meter) if is_unlimited else None,
             judge=partial(self._find_objection, name, choice),
             choose=choice.choose,
             message=message,
-            needs_limits=meter.path in PATHS_NEEDING_LIMITS,
             silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
             preferred=watch.with_logprobs if watch else None,
@@ -541,11 +537,6 @@ def _compute_conversation_id(meter: TokenMeter) -> bytes | None:
     except ValueError:  # the seller's server says what is wrong
         return None
     return digest.digest()
-
-
-def _limit_output(meter: TokenMeter, tokens: int) -> bytes:
-    limit = max(1, tokens // meter.request.count_choices())
-    return _change_request(meter, max_tokens=limit, max_completion_tokens=None)
 
 
 def _change_request(meter: TokenMeter, **changes: object) -> bytes:

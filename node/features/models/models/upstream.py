@@ -45,7 +45,6 @@ from protocols.calls.messages import ModelLoad
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
     OUTPUT_TOKENS_USUAL,
-    PATHS_NEEDING_LIMITS,
     TokenMeter,
 )
 from protocols.calls.rates import Rates
@@ -249,7 +248,7 @@ class SoldModel:
         reader = Reader(work, request, usage, self.name, self._secrets, pace)
         try:
             await check_length(self.model, meter, request, self._post)
-            if meter.path in PATHS_NEEDING_LIMITS:
+            if meter.path in ("rerank", "tokenize"):
                 failed = await reader.forward_whole(await self._tokenize_or_rank(meter, request))
             else:
                 path, request = await self._choose_route(meter, request)

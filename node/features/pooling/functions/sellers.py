@@ -138,21 +138,6 @@ class Sellers:
         pairs = zip(resources.amounts, needs.amounts, strict=True)
         return min(record.slots, *(available // needed for available, needed in pairs if needed))
 
-    def count_paid_cores(self, market: Market, needs: Needs | None) -> int:
-        """The number of cores for whose time a pack with these needs pays.
-
-        A seller of release 0.3.0 bills one core. While such a seller could run the pack, all are
-        paid for one, because an Executor drops a seller that costs several times the usual.
-        """
-        if needs is None or needs.cores <= 1:
-            return 1
-        capable = [
-            record
-            for record in market.records.values()
-            if record.rates and self.count_slots(record, needs)
-        ]
-        return needs.cores if all(record.bills_cores for record in capable) else 1
-
     def _note_verdicts(self, request: SellersRequest) -> None:
         """Record the check results that a program reports.
 
@@ -258,8 +243,8 @@ class Sellers:
             if not is_free and tab.unspent_micro + tab.credit < cover_needed:
                 obstacle = "its tab has no cover left, and it does not work on account now"
         slots = self.count_slots(record, needs) if record and not obstacle else 0
-        if rates and record and record.bills_cores:
-            rates = rates.scale_to_cores(self.count_paid_cores(market, needs))
+        if rates and needs:
+            rates = rates.scale_to_cores(needs.cores)
         rate = rates.per_output * 1_000 / MICRO if rates else price / MICRO
         return FunctionSeller(
             compute_peer_id(seller),

@@ -12,7 +12,7 @@ from node.features.calls.calls.market import replace_unprintable
 from node.features.calls.listings.service import Listings
 from node.features.joining.names.service import Naming
 from node.features.models.models.shelf import Shelf
-from node.features.pooling.exec.buyer.bids import TOO_OLD, Bids
+from node.features.pooling.exec.buyer.bids import Bids
 from node.features.pooling.exec.seller.ware import CommandSales
 from node.features.pooling.partners.loads import CommandQuotes, Loads
 from node.features.pooling.partners.schemas import Pool, PoolMachine
@@ -110,14 +110,14 @@ def _describe_partner(
 def _add_commands(machine: PoolMachine, quote: Quote) -> PoolMachine:
     if quote.rates is not None:
         return replace(machine, runs_commands=True)
-    obstacle = replace_unprintable(quote.detail) if quote.keeps_runs else TOO_OLD
+    obstacle = replace_unprintable(quote.detail)
     return replace(machine, runs_commands=False, commands_obstacle=obstacle)
 
 
 def _add_load(machine: PoolMachine, quote: Quote) -> PoolMachine:
     if quote.rates is None:
         return replace(machine, obstacle=replace_unprintable(quote.detail))
-    if not (quote.slots and quote.capacity):  # older releases state no load
+    if not (quote.slots and quote.capacity):
         return machine
     cores = min(quote.slots, machine.cores or quote.slots)
     busy_slots = max(0, quote.slots - quote.capacity.free_slots)

@@ -22,7 +22,6 @@ from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.reserves import RENEW_MS
 from protocols.calls.routing import SellerRecord
-from protocols.economy.tabs.rules import TERM_MS
 
 COVERED_MS = 7 * 86_400_000
 _PAUSE_SECONDS = 60.0
@@ -74,11 +73,10 @@ class RunCover:
         if not (rate := self._sum_rates(seller, runs)):
             return None
         tab = self._buyer.deals.get(seller).tab
-        covered_ms = self._find_covered_ms(seller)
         available = max(0, tab.unspent_micro) + tab.credit
-        if available >= self._sum_prices(runs, inf) and covered_ms == COVERED_MS:
+        if available >= self._sum_prices(runs, inf):
             return None
-        return min(covered_ms, available // rate)
+        return min(COVERED_MS, available // rate)
 
     async def _wait_for_fundings(self, seller: bytes) -> None:
         while describe_trading(self._node.main).works and not self._prepayments.may_fund(seller):
@@ -94,12 +92,6 @@ class RunCover:
     def _find_record(self, seller: bytes) -> SellerRecord | None:
         market = self._buyer.markets.get(WARE)
         return market.records.get(seller) if market else None
-
-    def _find_covered_ms(self, seller: bytes) -> int:
-        """A seller of release 0.4.0 closes an absent buyer's tab at the end of its term."""
-        record = self._find_record(seller)
-        is_old = record and record.quote and record.quote.rates and not record.quote.queues
-        return TERM_MS if is_old else COVERED_MS
 
     def _sum_rates(self, seller: bytes, runs: list[BoughtRun]) -> int:
         """The most that the runs can cost in a millisecond. They share the seller's cores."""
@@ -119,9 +111,8 @@ class RunCover:
         )
 
     def _sum_wanted(self, seller: bytes, runs: list[BoughtRun]) -> int:
-        covered_ms = self._find_covered_ms(seller)
-        at_full_rate = self._sum_rates(seller, runs) * covered_ms
-        return round_up(min(self._sum_prices(runs, covered_ms), at_full_rate))
+        at_full_rate = self._sum_rates(seller, runs) * COVERED_MS
+        return round_up(min(self._sum_prices(runs, COVERED_MS), at_full_rate))
 
     def _plan(self, seller: bytes, runs: list[BoughtRun]) -> int:
         """The credits to add to a tab. The sellers share half of the account's credits."""
