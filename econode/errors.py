@@ -226,6 +226,14 @@ class GraphFailed(Error):
         self.graph = graph
 
 
+def require_field(response: Any, name: str) -> Any:
+    """Return a field of the node's response. Raises Refused if an older node has left it out."""
+    if name not in response:
+        detail = f"expected the field `{name}` in the node's response, got none"
+        raise Refused(400, "node-too-old", detail, "", _OLDER_NODE_REMEDY)
+    return response[name]
+
+
 def read_refusal(status: int, content: bytes) -> Refused:
     """Convert an HTTP error response to `Refused`, even if a proxy or another program sent it."""
     try:

@@ -12,7 +12,7 @@ from contextlib import closing, contextmanager, suppress
 from typing import Any, Generic, Literal, ParamSpec, TypeVar
 
 from econode.connection import Connection
-from econode.errors import Error
+from econode.errors import Error, require_field
 from econode.node import Node
 from econode.selling.runs import get_control
 from econode.selling.serving import (
@@ -157,12 +157,9 @@ class Capability(Generic[P, R]):
             # Keep the node's choice of how results are verified, so that it does not choose
             # differently after a restart.
             self._terms["verification"] = offer["verification"]
-            if "on_trial" in offer:  # an older node would refuse the field `sample`
-                digests = (
-                    hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output)
-                )
-                self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
-            while offer.get("on_trial"):
+            digests = (hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output))
+            self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
+            while offer["on_trial"]:
                 threading.Event().wait(TRIAL_S)
                 offer = self._renew(node, host)
             stop_renewing = threading.Event()
@@ -180,9 +177,9 @@ class Capability(Generic[P, R]):
     def _renew(self, node: Node, host: Host) -> dict[str, Any]:
         body = {**self._terms, "port": host.port, "secret": host.secret}
         offer = node.ask("POST", "/v1/offers", body=body)
-        host.adopt_limits(offer.get("limits", {}))
+        host.adopt_limits(require_field(offer, "limits"))
         previous_warning = self._warning
-        self._warning = offer.get("obstacle") or offer.get("warning", "")
+        self._warning = offer["obstacle"] or offer["warning"]
         if self._warning and self._warning != previous_warning:
             logging.getLogger("econode").warning("%s", self._warning)
         return offer
@@ -272,7 +269,7 @@ def capability(
         "tolerance": tolerance,
         "limits": dict(limits) if limits else None,
     }
-    if buyers is not None:  # older nodes refuse the field
+    if buyers is not None:
         terms["buyers"] = [buyers] if isinstance(buyers, str) else list(buyers)
 
     def wrap(function: Callable[P, R]) -> Capability[P, R]:

@@ -15,7 +15,7 @@ from os import PathLike
 from typing import Any
 
 from econode.client.caller import Caller
-from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed
+from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed, require_field
 from econode.formats import failure_codes
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import NamedFile
@@ -178,10 +178,9 @@ class OpenTask:
         """Update this record from the task's status, as returned by the node."""
         self.state = found["state"]
         self.executor, self.price = found["executor"] or "", found["price"] or 0
-        self.is_checked = bool(found["verifiers"] or found.get("checked"))
-        default_checks = "all" if found["verification"] == "exact" else found["verification"]
-        self.checks = found.get("checks", default_checks)  # older nodes name none
-        self.note_outvoted(found.get("outvoted", ()))
+        self.checks = require_field(found, "checks")
+        self.is_checked = bool(found["verifiers"] or found["checked"])
+        self.note_outvoted(found["outvoted"])
         self.is_disputed = failure_codes.read_code(found) == failure_codes.NOT_REPRODUCIBLE
         if found["state"] not in ("delivered", "accepted", "settled"):
             self.is_answered = False

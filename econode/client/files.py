@@ -178,7 +178,7 @@ async def takes_files(caller: Caller, capability: str) -> bool:
     """Return whether the capability is a command that takes its input as a file."""
     try:
         response = await caller.ask_json("GET", "/v1/files/inputs", {"capability": capability})
-    except Refused:  # an older node, or an unknown capability; submitting will report that
+    except Refused:  # an unknown capability; submitting will report that
         return False
     return bool(response["takes_files"])
 

@@ -22,7 +22,7 @@ from typing import Any, Generic, NamedTuple, TypeVar
 from econode.client.blobs import put_all
 from econode.client.caller import Caller
 from econode.client.files import InputUploader
-from econode.errors import Error, NoAnswer, NotRunning, Refused
+from econode.errors import Error, NoAnswer, NotRunning, Refused, require_field
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX
 from econode.formats.pack_format import PACK_BYTES_MAX, encode_items
@@ -163,7 +163,7 @@ class Feeder(Generic[T]):
         """
         self._record = record
         self.scheduler = scheduler
-        self._digest_input = mark if record and (record.run or record.earlier_tasks) else None
+        self._digest_input = mark if record else None
         self._total_inputs: int | None = record.order.get("total") if record else None
         scheduler.end_seller_absence()
 
@@ -208,18 +208,9 @@ class Feeder(Generic[T]):
                 "left": inputs_left,
                 **(self._params or {}),
             }
-            try:
-                response = await self.caller.ask_json("GET", "/v1/packs/size", params)
-            except Refused as refused:
-                if refused.status != 404:
-                    raise
-                scheduler.pace = scheduler.pace._replace(may_pack=False)  # a release without packs
-                break
+            response = await self.caller.ask_json("GET", "/v1/packs/size", params)
             advice = Advice(
-                response["items"],
-                response["slots"],
-                response["measuring"],
-                response.get("run_us", 0),
+                response["items"], response["slots"], response["measuring"], response["run_us"]
             )
             scheduler.note_advice(advice, time.monotonic())
             if wants_advice := scheduler.awaits_run_times(time.monotonic()):
@@ -257,7 +248,8 @@ class Feeder(Generic[T]):
             return self._handle_refusal(refused, batch)
         if self.position is None:
             self.position = response["position"]
-        committee = response.get("committee")  # older nodes name none
+        reservations = require_field(response, "reserved")
+        committee = response["committee"]
         if committee is not None and len(response["tasks"]) < len(batch):
             self._leftover_capacity = capacity._replace(tasks=len(batch) - len(response["tasks"]))
         for index, (parcel, task) in enumerate(
@@ -265,11 +257,10 @@ class Feeder(Generic[T]):
         ):
             parcel.task, parcel.position = task, response["position"]
             parcel.committee = "" if committee in (None, "main") else committee
-            reservations = response.get("reserved", ())
             reserved = reservations[index] if index < len(reservations) else 0
             sizes = len(parcel.inputs), parcel.size_bytes
             self.scheduler.note_opened(task, *sizes, parcel.committee, reserved)
-        for note in response.get("notes", ()):
+        for note in response["notes"]:
             if self.on_notice:
                 self.on_notice(note)
         await self._request_hedging(response["tasks"])
@@ -298,7 +289,7 @@ class Feeder(Generic[T]):
                 plan = await self.caller.ask_json(
                     "POST", _PLAN_PATH, body=body | {"input_bytes": size}
                 )
-                if shortfall := plan.get("forecast", {}).get("shortfall"):
+                if shortfall := plan["forecast"]["shortfall"]:
                     warnings.warn(shortfall, stacklevel=1)
 
     async def _request_hedging(self, tasks: list[str]) -> None:
@@ -467,7 +458,7 @@ class Feeder(Generic[T]):
     ) -> Any:
         tasks = [self._describe_task(parcel, run_us) for parcel in batch]
         body = {**self._request, "tasks": tasks, "paced": True}
-        if self._record and self._record.run:
+        if self._record:
             body["run"] = self._record.run
             if self._digest_input:
                 for task, parcel in zip(tasks, batch, strict=True):
@@ -483,10 +474,6 @@ class Feeder(Generic[T]):
             )
         except Error as error:
             self.unanswered_request = (request_key, body) if is_unanswered(error) else None
-            if error.type == "invalid-request" and "unknown field `paced`" in error.detail:
-                detail = "the node runs an older release than this client, and opened no task"
-                remedy = "upgrade Econode on the node's machine, and restart the node"
-                raise Refused(400, "node-too-old", detail, "", remedy) from None
             lost_race = error.type in ("insufficient-credits", "too-many-tasks")
             if not lost_race or key is not None or attempts == 1:
                 raise

@@ -54,7 +54,7 @@ class JobRecord:
         self._caller = caller
         self.tell = on_warning
         self.order = order
-        self.run: str | None = uuid.uuid4().hex
+        self.run = uuid.uuid4().hex
         self.status: Any = None
         self.earlier_tasks: dict[bytes, InputLocation] = {}
         self._reported_s = time.monotonic()
@@ -67,24 +67,11 @@ class JobRecord:
 
     async def open(self) -> None:
         """Register the attempt with the node, once, and load its earlier tasks. Raises Error."""
-        if self.status or not self.run:
+        if self.status:
             return
         name = self.order["name"][:_NAME_CHARS].encode(errors="replace").decode()
-        try:
-            body = {**self.order, "name": name, "run": self.run}
-            status = await self._caller.ask_json("POST", _PATH, body=body)
-        except Refused as refused:
-            if refused.status != 404:
-                raise
-            detail = "the node runs an older release"
-            remedy = "upgrade Econode there, and restart"
-            if self.order.get("budget") is not None:
-                detail += ", which keeps no job's budget"
-                raise Refused(400, "node-too-old", detail, "", remedy) from None
-            if self.order.get("key"):
-                self.tell(f"{detail}, so this job would pay again after an interruption: {remedy}")
-            self.run = None
-            return
+        body = {**self.order, "name": name, "run": self.run}
+        status = await self._caller.ask_json("POST", _PATH, body=body)
         params = {"resumable": True, "limit": 1_000, "cursor": "0" if status["tasks"] else None}
         outdated: set[bytes] = set()
         while params["cursor"]:
@@ -92,9 +79,7 @@ class JobRecord:
             for task in page["tasks"]:
                 for index, mark in enumerate(_split_marks(task)):
                     self.earlier_tasks[mark] = InputLocation(task["id"], index, task["items"])
-            outdated.update(
-                mark for task in page.get("outdated", ()) for mark in _split_marks(task)
-            )
+            outdated.update(mark for task in page["outdated"] for mark in _split_marks(task))
             params["cursor"] = page["next"]
         if count := len(outdated - self.earlier_tasks.keys()):
             self.tell(

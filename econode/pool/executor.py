@@ -176,11 +176,11 @@ class Executor(concurrent.futures.Executor):
             client = stack.enter_context(connect_anew(node))
             caller = client._caller
             self._market = Market(caller, terms, may_sample=checks != "all")
+            listed = self._list_trusted()  # first, since an older node refuses this with a remedy
             self._local_workers, absence = finish(
                 setup.open_market_and_count_workers(self._market, needs, local)
             )
             self._tolerances = choose_tolerances(tolerance, self._market.machine)
-            listed = self._list_trusted()
             requirements = setup.read_packages(packages)
             result_cache = (
                 Cache(find_cache() / "results", checks, self._tolerances.across, avoid)

@@ -21,7 +21,7 @@ class InvitationClient:
         machines: int = 0,
     ) -> InvitationLine:
         order = {"credits": credits, "duration_ms": duration_ms}
-        if member:  # omitted otherwise, because earlier releases reject the field
+        if member:
             order["member"] = True
         if not seat:
             order["seat"] = False

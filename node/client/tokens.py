@@ -23,10 +23,7 @@ class TokenClient:
     ) -> service.TokenMade:
         order = {"name": name, "may": may, "limit": limit, "period": period}
         order |= {"duration_ms": duration_ms}
-        lists = {"spaces": spaces, "origins": origins}
-        # Earlier releases reject these fields, so empty ones are omitted.
-        non_empty = {key: values for key, values in lists.items() if values}
-        return self._client.call(routes.MAKE_TOKEN, order | non_empty)
+        return self._client.call(routes.MAKE_TOKEN, order | {"spaces": spaces, "origins": origins})
 
     def list(self) -> service.Tokens:
         return self._client.call_pages(routes.TOKENS, "tokens")

@@ -16,27 +16,8 @@ _COMMAND_CHARS_MIN = 20
 _AGE_UNITS = ((86_400_000, "d"), (3_600_000, "h"), (60_000, "min"))
 
 
-def fetch_queues(client: NodeClient, *, is_local: bool) -> Queues | None:
-    """The queues; None if the node runs a release that has none."""
-    try:
-        return client.call(routes.QUEUES, local=is_local)
-    except Problem as problem:
-        if problem.status != 404:
-            raise
-        return None
-
-
-def explain_old_node() -> Problem:
-    return Problem(
-        "not-found",
-        "the running node is of an earlier release, which has no queue",
-        remedy="when no guest needs it, restart it by `econode down` and `econode up`",
-        status=404,
-    )
-
-
 def cancel_guest(client: NodeClient, prefix: str) -> MachineQueue | None:
-    """Cancel a guest's job on this machine. None if the job is unknown, or the node too old."""
+    """Cancel a guest's job on this machine. None if the job is unknown."""
     try:
         return client.call(routes.CANCEL_GUEST, prefix=prefix)
     except Problem as problem:

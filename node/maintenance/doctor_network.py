@@ -218,7 +218,9 @@ def check_trading(home: Home) -> Iterator[Finding]:
         return
     with closing(client.connect(home)) as node:
         trading = node.status().trading
-    if trading is None:  # an earlier release still runs the node
+    if trading is None:
+        remedy = "upgrade the node and restart it"
+        yield Finding("trading", "warn", "the running node's release is too old to say", remedy)
         return
     if trading.works:
         yield Finding("trading", "ok", "payments and tasks can be ordered")

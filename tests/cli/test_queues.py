@@ -47,7 +47,7 @@ def test_down_asks_only_a_person_and_only_about_started_commands(monkeypatch, ca
 def test_an_older_node_can_be_stopped_but_not_drained():
     missing = Problem("not-found", "no such route", status=404)
     shutdown.confirm_stop(make_client([missing]), is_confirmed=False)
-    with pytest.raises(Problem, match="earlier release"):
+    with pytest.raises(Problem, match="no such route"):
         shutdown.drain_queue(make_client([missing]))
 
 

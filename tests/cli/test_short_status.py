@@ -15,7 +15,6 @@ from node.commands.status.prepaid import list_call_rows
 from node.features.pooling.exec.routes import QUEUES
 from node.features.pooling.partners.routes import POOL
 from node.features.pooling.partners.schemas import Pool, PoolMachine
-from node.problem import Problem
 from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 
 BOB = PoolMachine(
@@ -38,14 +37,12 @@ def make(struct, **values):
 
 @pytest.fixture
 def status(monkeypatch, capsys, tmp_path):
-    def run(*, is_terminal=True, shows_all=False, is_old=False, machines=MACHINES, **fields):
+    def run(*, is_terminal=True, shows_all=False, machines=MACHINES, **fields):
         usual = {"trading": Trading(True), "partners": PartnerList((), 49, ())}
         state = make(Status, own=OwnTrade(5_000, 0, 0, (), 0, 0, 0), **usual | fields)
         job = make(JobShown, id="3f9a", name="render", done=3, total=9)
 
         def call(route, **query):
-            if is_old:
-                raise Problem("not-found", "no such route", status=404)
             if route is QUEUES:
                 assert query == {"local": True}
                 return Queues(make(MachineQueue), ())
@@ -97,7 +94,7 @@ def test_every_trouble_is_shown_once(status):
     ]
 
 
-@pytest.mark.parametrize("case", [{"is_terminal": False}, {"shows_all": True}, {"is_old": True}])
+@pytest.mark.parametrize("case", [{"is_terminal": False}, {"shows_all": True}])
 def test_the_details_stay_available(status, case):
     assert "state root abc" not in status(state_root="abc")
     assert "state root abc" in status(state_root="abc", **case)

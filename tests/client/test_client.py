@@ -17,6 +17,7 @@ from econode.client import caller, transport
 from econode.client.blobs import BATCH_BYTES_MAX, put_all
 from econode.client.transport import finish
 from econode.node import Node
+from tests.client.responses import OPENED
 
 DONE = (200, {"operation": "ab", "position": 7, "fact": {}})
 BUSY = (503, {"type": "urn:econode:problem:halted", "detail": "halted", "status": 503})
@@ -232,8 +233,10 @@ def test_many_tasks_are_under_way_before_the_first_result_is_awaited():
     end = {"id": ids[0], "fact": {"kind": "task_ended", "outcome": "settled"}}
     answers = {
         "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * count}) for count in (64, 36)],
-        "/v1/tasks/plan": [(200, {})],
-        "/v1/tasks": [(200, {"tasks": part, "position": 7}) for part in (ids[:64], ids[64:])],
+        "/v1/tasks/plan": [(200, {"forecast": {"shortfall": ""}})],
+        "/v1/tasks": [
+            (200, {"tasks": part, "position": 7, **OPENED}) for part in (ids[:64], ids[64:])
+        ],
         "/v1/events": [(200, f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n".encode())],
         f"/v1/tasks/{ids[0]}/result": [(200, b"6")],
     }

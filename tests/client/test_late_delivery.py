@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from econode import work
 from econode.client.transport import finish
+from tests.client.responses import UNASSIGNED
 
 
 class Node:
@@ -17,8 +18,7 @@ class Node:
             self.answers += 1
             return self.log.append({"kind": "task_ended", "outcome": "settled"})
         self.log.append({"kind": "output_held", "deadline_ms": 1})
-        unknown = dict.fromkeys(("executor", "price", "verifiers"))
-        return {"id": "ab", "state": "delivered", "verification": "accepted", **unknown}
+        return {"id": "ab", "state": "delivered", "verification": "accepted", **UNASSIGNED}
 
     async def follow(self, _, params, **__):
         for position, fact in enumerate(self.log[params["from"] - 1 :], params["from"]):

@@ -11,6 +11,7 @@ from scripted import Scripted
 from test_client import LOOPS
 
 import econode
+from tests.client.responses import OPENED, UNASSIGNED
 
 GOOD, BAD = "1a" * 32, "2b" * 32
 
@@ -24,11 +25,11 @@ def server():
     ]
     events = "".join(f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n" for end in ends)
     failed = {"id": BAD, "state": "failed", "verification": "exact"}
-    failed |= dict.fromkeys(("executor", "price", "verifiers"))
+    failed |= UNASSIGNED
     answers = {
         "/v1/blobs": [(200, {"digest": "ab"})],
         "/v1/blobs/several": [(200, {"blobs": [{"digest": "ab"}] * 2})],
-        "/v1/tasks": [(200, {"tasks": [GOOD, BAD], "position": 7})],
+        "/v1/tasks": [(200, {"tasks": [GOOD, BAD], "position": 7, **OPENED})],
         "/v1/events": [(200, events.encode())],
         f"/v1/tasks/{GOOD}/result": [(200, b"6")],
         f"/v1/tasks/{BAD}": [(200, failed | {"reason": "no bid that counts"})],
@@ -63,7 +64,7 @@ def test_a_call_is_a_part_of_its_program_and_leads_to_its_task(run, server, prov
     def work(node):
         return node.run("word-count", "to be")
 
-    server.answers["/v1/tasks"] = [(200, {"tasks": [GOOD], "position": 7})]
+    server.answers["/v1/tasks"] = [(200, {"tasks": [GOOD], "position": 7, **OPENED})]
     with provider.get_tracer("shop").start_as_current_span("order"):
         assert run(econode.connect(url=server.url, token="x"), work) == b"6"
     call, order = spans()
@@ -75,7 +76,7 @@ def test_a_call_is_a_part_of_its_program_and_leads_to_its_task(run, server, prov
 
 
 def test_a_failed_task_is_an_error_with_its_reason(server, spans):
-    server.answers["/v1/tasks"] = [(200, {"tasks": [BAD], "position": 7})]
+    server.answers["/v1/tasks"] = [(200, {"tasks": [BAD], "position": 7, **OPENED})]
     with econode.connect(url=server.url, token="x") as node, pytest.raises(econode.TaskFailed):
         node.run("word-count", "to be")
     (call,) = spans()

@@ -151,8 +151,7 @@ class Downloads:
         body = {"root": file.root.hex(), "size_bytes": file.size, "seller": result.executor}
         params = {"brief": True, "patient": True}
         response = finish(self._caller.ask_json("POST", "/v1/files/fetches", params, body=body))
-        is_unreachable = response.get("unreachable", False)  # release 0.3.0 lacks the field
-        return response["whole"], is_unreachable
+        return response["whole"], response["unreachable"]
 
     def _record_and_check_outage(self, seller: str, outage_s: float) -> None:
         """Record for how long a seller has been unreachable. Raises Error if that is too long."""

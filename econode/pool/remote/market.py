@@ -128,7 +128,7 @@ class Market:
         offers = []
         with suppress(Refused):  # a light node may lack its committee; `choose` reports that
             offers = await _list_offers(self._caller)
-        with suppress(Refused):  # the node is light, or of an earlier release
+        with suppress(Refused):  # the node is light
             machines = (await self._caller.ask_json("GET", "/v1/machines"))["machines"]
             self._has_own_machines = len(machines) > 1
         compatible = [offer for offer in offers if offer.number == environments.CAPABILITY_NUMBER]
@@ -181,7 +181,7 @@ class Market:
     async def _list_direct_sellers(self) -> list[Any]:
         """The known sellers on `machine`, including those that the ledger lacks."""
         body = {"capability": self.capability, "needs": self._terms.get("needs")}
-        with suppress(Refused):  # the node or the rules are too old for direct calls
+        with suppress(Refused):  # the rules are too old for direct calls
             response = await self._caller.ask_json("POST", "/v1/functions/sellers", body=body)
             return list(response["sellers"])
         return []
@@ -214,7 +214,7 @@ class Market:
             plan = await self._fetch_plan(
                 f"{ACCEPTED_CAPABILITY}@{version}", _make_lone_seller_terms(self._terms)
             )
-            return set(plan["bidders"]) - set(plan.get("absent", ()))
+            return set(plan["bidders"]) - set(plan["absent"])
         return set()
 
     def _name(self, capability: str) -> str:
@@ -223,12 +223,7 @@ class Market:
         return f"{capability}@{version}"
 
     async def list_trusted(self) -> list[str]:
-        try:
-            return list((await self._caller.ask_json("GET", "/v1/trusted"))["peers"])
-        except Refused as refused:
-            if refused.status != 404:
-                raise
-            return []  # the node runs release 0.3.0
+        return list((await self._caller.ask_json("GET", "/v1/trusted"))["peers"])
 
     async def count_cores(self) -> int:
         """The cores of the sellers that are there now."""
@@ -279,9 +274,9 @@ class Market:
 
         Missing credits are reported where tasks are opened.
         """
-        trading = (await self._caller.ask_json("GET", "/v1/status")).get("trading")
-        if not trading or trading["works"] or trading["code"] == "no-credits":
-            return None  # also for an older node, which does not report on trading
+        trading = (await self._caller.ask_json("GET", "/v1/status"))["trading"]
+        if trading["works"] or trading["code"] == "no-credits":
+            return None
         kind = COMMITTEE_AWAY if trading["code"] in _TEMPORARY_CODES else "cannot-run"
         return Error(kind, trading["reason"], remedy=trading["remedy"])
 
@@ -336,7 +331,7 @@ class Market:
             raise self._explain_no_seller(refused.status, refused.type) from None
         if plan["bidders"]:  # if these sellers leave later, the download of Python is not the cause
             self._asked_for_python.pop(self.machine, None)
-        absent = plan.get("absent", ())  # older nodes list no absent sellers
+        absent = plan["absent"]
         seller_count = len(plan["bidders"]) - len(absent)
         if not seller_count and (absent or plan["asks"]):  # a paused seller is no bidder
             raise Error(NO_SELLER, "no seller's machine is connected", remedy=_START_NODE_REMEDY)
@@ -346,7 +341,7 @@ class Market:
             # Exclude absent sellers, since each auction would wait for their bids.
             avoid = [*terms.get("avoid", ())]
             avoid += absent[: max(0, _AVOIDED_MAX - len(avoid))]
-            cores = plan.get("cores") or seller_count  # older nodes report no cores
+            cores = plan["cores"] or seller_count
             return PurchaseMethod(capability, {**terms, "avoid": avoid}, cores, plan["fees"])
         if not plan["bidders"]:
             raise self._explain_no_seller(409, "not-offered")

@@ -32,7 +32,6 @@ class Partners:
         """The sellers that took direct calls earlier in this job but take none now, each with the
         node's explanation."""
         self.has_available = False
-        self.is_listed = False
         """Whether the node has ever returned a list of sellers."""
         self.needs = (0, 0)
         """The cores and the bytes of memory that each call needs."""
@@ -65,8 +64,8 @@ class Partners:
         except Refused as refused:
             if is_unanswered(refused):
                 raise
-            # The node or the network's rules are too old for direct calls, or nobody offers the
-            # capability. If that is a real problem, opening a task will report it.
+            # The network's rules are too old for direct calls, or nobody offers the capability. If
+            # that is a real problem, opening a task will report it.
             self.drop_all()
         else:
             with self._dispatcher.changed:
@@ -82,8 +81,8 @@ class Partners:
                 seller["rate"],
                 seller["note"],
                 seller["avoided"],
-                seller.get("rank", 0),
-                seller.get("bytes_per_s", 0),
+                seller["rank"],
+                seller["bytes_per_s"],
             )
             for seller in response["sellers"]
             if seller["peer"] not in avoided
@@ -96,6 +95,5 @@ class Partners:
         }
         self.has_available = any(quote.slots for quote in quotes)
         self.needs = response["cores"], response["memory_bytes"]
-        self.is_listed = True
         self._market.is_trading = response["trading"]
         self._dispatcher.tell(SellersListed(quotes, response["trading"]))

@@ -221,18 +221,13 @@ class TaskRunner:
             self._direct.close_line()
 
     def _count_all(self) -> dict[str, Any]:
-        """The counts of calls that are reported to the node as the job's progress.
-
-        Older nodes, which list no sellers of direct calls, do not get the counts of local calls.
-        """
+        """The counts of calls that are reported to the node as the job's progress."""
         counts = self._count_calls()
         scheduler = self._dispatcher.scheduler
-        if self._direct.partners.is_listed:
-            counts["own_calls"] = scheduler.own_runs
-            counts["own_ms"] = int(1_000 * scheduler.own_seconds)
-        if "notes" in (self._record.status or ()):
-            with self._dispatcher.changed:
-                counts["notes"] = explaining.list_notes(scheduler)
+        counts["own_calls"] = scheduler.own_runs
+        counts["own_ms"] = int(1_000 * scheduler.own_seconds)
+        with self._dispatcher.changed:
+            counts["notes"] = explaining.list_notes(scheduler)
         return counts
 
     async def _explain_idleness(self) -> None:

@@ -30,8 +30,7 @@ class Traffic:
         parts = []
         response = await self._caller.ask_json("GET", "/v1/files", {"limit": 1})
         for direction in self._total_bytes:
-            # Older nodes lack a counter; a restart resets both.
-            count = response.get(f"{direction}_bytes", 0)
+            count = response[f"{direction}_bytes"]  # a restart resets it
             new_bytes = max(0, count - self._last_counts.get(direction, count))
             self._last_counts[direction] = count
             self._total_bytes[direction] += new_bytes

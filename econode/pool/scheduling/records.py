@@ -27,7 +27,7 @@ def compute_check_weight(seconds: float) -> int:
 class Records:
     """Chooses which results of a seller to check. Sellers must not be able to predict `rng`.
 
-    A seller that the node has not listed (older nodes list none) is checked at the lowest rate.
+    A seller that the node has not listed is checked at the lowest rate.
     """
 
     def __init__(self, rng: random.Random) -> None:

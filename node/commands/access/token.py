@@ -224,7 +224,6 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
 def _runs_code(token: "Token") -> bool:
     from node.schemas.tokens import RUNS_CODE
 
-    # A node of an earlier release does not send `runs_code`.
     return token.may in RUNS_CODE and not token.expired
 
 

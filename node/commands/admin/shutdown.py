@@ -7,7 +7,7 @@ from econode.text.quantities import format_count
 from node.client.client import NodeClient
 from node.commands.asking import confirm
 from node.commands.common import hint
-from node.commands.queues import explain_old_node, fetch_queues, summarise_job
+from node.commands.queues import summarise_job
 from node.features.pooling.exec import routes
 from node.problem import Problem
 
@@ -18,11 +18,9 @@ _JOBS_SHOWN = 10
 def confirm_stop(client: NodeClient, *, is_confirmed: bool) -> None:
     """Name the commands that a stop would end, and ask on a terminal. Raises Problem after a no."""
     try:
-        queues = fetch_queues(client, is_local=True)
-    except Problem as problem:  # a node in trouble must still be stoppable
+        queues = client.call(routes.QUEUES, local=True)
+    except Problem as problem:  # an older node, or one in trouble, must still be stoppable
         hint(f"cannot list the guests' commands: {problem.detail}", False)
-        return
-    if queues is None:
         return
     _print_waiting(queues.own)
     if started := _list_started(queues.own):
@@ -33,8 +31,6 @@ def confirm_stop(client: NodeClient, *, is_confirmed: bool) -> None:
 
 def drain_queue(client: NodeClient) -> None:
     """Keep the node from starting commands, until none runs. Raises Problem."""
-    if fetch_queues(client, is_local=True) is None:
-        raise explain_old_node()
     printed = None
     try:
         while started := _list_started(queue := client.call(routes.DRAIN)):

@@ -3,8 +3,7 @@
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
-from node.commands.common import hint, render_table
-from node.problem import Problem
+from node.commands.common import render_table
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
@@ -18,13 +17,7 @@ def fetch_standings(client: "NodeClient", account: str | None = None) -> Sequenc
     """The standings of all accounts, or of one. Raises Problem."""
     from node.features.pooling.partners import routes
 
-    try:
-        return client.call(routes.STANDINGS, account=account).standings
-    except Problem as problem:
-        if problem.status != 404:
-            raise
-    hint("the running node has an older release; restart it to see sellers' records", False)
-    return ()
+    return client.call(routes.STANDINGS, account=account).standings
 
 
 def render_standings(title: str, standings: Sequence["Standing"]) -> list[str]:

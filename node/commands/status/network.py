@@ -78,8 +78,6 @@ def status(
         elif work:
             pool, _ = work
             rows += short_status.list_command_rows(pool) + queue_rows
-        else:
-            rows += queue_rows
         rows += _list_details(state, open_home(home).path)
         rows += _list_troubles(state)
     show(state, json, lambda: render_pairs(rows))
@@ -129,7 +127,7 @@ def _list_details(state: "Status", path: Path) -> list[tuple[str, str]]:
 
 
 def _list_sharing(state: "Status") -> list[tuple[str, str]]:
-    """The status rows on partners and sharing. A node of an earlier release reports neither."""
+    """The status rows on partners and sharing."""
     from node.commands.status.sharing_words import describe_state, list_partners
 
     partners = list_partners(state.partners) if state.partners else []
@@ -146,7 +144,7 @@ def _list_calls(state: "Status") -> list[tuple[str, str]]:
 
 
 def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:
-    """The status row on language models. `models` is None if the node runs an earlier release."""
+    """The status row on language models."""
     if models is None:
         return []
     sold, usable = (", ".join(names) or "none" for names in (models.sold, models.usable))
@@ -154,7 +152,7 @@ def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:
 
 
 def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
-    """The status rows on whether trading works. Nodes of earlier releases give None."""
+    """The status rows on whether trading works."""
     if trading is None:
         return []
     if trading.works:
@@ -163,10 +161,7 @@ def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
 
 
 def _describe_reliance(reliance: "Reliance | None", me: str) -> str:
-    """Name the nodes without which the network stops.
-
-    `reliance` is None if the node runs an earlier release.
-    """
+    """Name the nodes without which the network stops."""
     if reliance is None:
         return ""
     if not reliance.peers:
@@ -178,10 +173,7 @@ def _describe_reliance(reliance: "Reliance | None", me: str) -> str:
 def _list_own(
     own: "OwnTrade | None", offers: tuple[str, ...] | None, home: Path
 ) -> list[tuple[str, str]]:
-    """The status rows on credits, offers, work and disk.
-
-    `own` is None if the node runs an earlier release.
-    """
+    """The status rows on credits, offers, work and disk."""
     import shutil
 
     from econode.text.memory_sizes import format_memory_size

@@ -45,11 +45,8 @@ def _describe_tabs(prepaid: Prepaid) -> str:
     until = "" if prepaid.until_ms is None else f" until {tell_clock(prepaid.until_ms)}"
     if not prepaid.committee_unreachable:
         return f"{amount}; they pay for direct calls{until}, even without the committee"
-    if prepaid.outlook is None:  # the node runs release 0.3.0
-        return f"direct calls still work{until}, for {amount}"
-    working = [
-        seller.prepaid for seller in prepaid.outlook if seller.prepaid and not seller.obstacle
-    ]
+    sellers = prepaid.outlook or ()
+    working = [seller.prepaid for seller in sellers if seller.prepaid and not seller.obstacle]
     if not working:
         return f"{amount}, where no call works now"
     amount = f"{format_count(sum(working), 'credit')} at {format_count(len(working), 'seller')}"

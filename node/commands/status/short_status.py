@@ -9,12 +9,12 @@ from node.client.client import NodeClient
 from node.commands.common import shorten
 from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
-from node.commands.queues import count_commands, fetch_queues, summarise_job
+from node.commands.queues import count_commands, summarise_job
 from node.commands.status.sharing_words import describe_state
+from node.features.pooling.exec.routes import QUEUES
 from node.features.pooling.partners import routes
 from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.features.tasks.jobs import routes as job_routes
-from node.problem import Problem
 from node.schemas.service import Status
 
 _MACHINES_SHOWN = 6
@@ -27,21 +27,14 @@ Rows = list[tuple[str, str]]
 """Labels and their texts."""
 
 
-def fetch_work(client: NodeClient) -> tuple[Pool, Sequence[JobShown]] | None:
-    """The pool and the running jobs; None if the node runs a release that does not list them."""
-    try:
-        pool = client.call(routes.POOL)
-    except Problem as problem:
-        if problem.status != 404:
-            raise
-        return None
-    return pool, client.call(job_routes.LIST, state="running").jobs
+def fetch_work(client: NodeClient) -> tuple[Pool, Sequence[JobShown]]:
+    """The pool and the running jobs."""
+    return client.call(routes.POOL), client.call(job_routes.LIST, state="running").jobs
 
 
 def fetch_queue_rows(client: NodeClient) -> Rows:
     """The rows on guests' jobs and on unfetched results. No partner is asked."""
-    if (queues := fetch_queues(client, is_local=True)) is None:
-        return []
+    queues = client.call(QUEUES, local=True)
     guests = sorted(queues.own.jobs, key=lambda job: not job.started)
     guest_lines = [summarise_job(job) for job in guests[:_JOBS_SHOWN]]
     if guests:

@@ -7,6 +7,7 @@ from econode.formats.file_calls import find_files
 from econode.formats.file_list import FILES_MAX, NamedFile, encode_with_files
 from econode.jobs.feeder import Feeder
 from econode.jobs.scheduler import Capacity
+from tests.client.responses import OPENED
 
 
 async def test_a_pack_names_at_most_the_files_of_one_task(monkeypatch):
@@ -15,7 +16,7 @@ async def test_a_pack_names_at_most_the_files_of_one_task(monkeypatch):
 
     class Node:
         async def ask_json(self, *_, body, key):
-            return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
+            return {"position": 1, "tasks": list(map(json.dumps, body["tasks"])), **OPENED}
 
     monkeypatch.setattr("econode.jobs.feeder.put_all", put_all)
     files = [NamedFile(number.to_bytes(32), 1, "a") for number in range(151)]
@@ -42,7 +43,7 @@ async def test_the_task_of_a_large_file_opens_before_the_next_file_is_copied(mon
             if body is None:
                 return {"takes_files": True}
             steps.append(len(body["tasks"]))
-            return {"position": 1, "tasks": list(map(json.dumps, body["tasks"]))}
+            return {"position": 1, "tasks": list(map(json.dumps, body["tasks"])), **OPENED}
 
     monkeypatch.setattr("econode.jobs.feeder.put_all", put_all)
     monkeypatch.setattr("econode.client.files.upload", upload)

@@ -16,6 +16,7 @@ from node.features.tasks.tasks import hurrier
 from node.features.tasks.tasks.service import TaskService
 from protocols.economy.operations.operation import OpenTasks, Operation
 from protocols.step import Executed
+from tests.client.responses import UNASSIGNED
 
 
 class Market(Crowd):
@@ -133,8 +134,7 @@ class Node:
             return {"position": 1}
         if path.endswith("/answer"):
             return self.paid.update({path.split("/")[3]: body["paid_ppm"]})
-        unknown = dict.fromkeys(("executor", "price", "verifiers"))
-        return {"id": "copy", "state": "delivered", "verification": "accepted", **unknown}
+        return {"id": "copy", "state": "delivered", "verification": "accepted", **UNASSIGNED}
 
     async def follow(self, *_, **__):
         yield "", {"id": "first", "fact": {"kind": "output_held", "deadline_ms": 1}}

@@ -7,8 +7,9 @@ import sys
 import pytest
 
 import econode
+from node.maintenance.doctor import is_locked
 from tests.features.native.seller import needs_landlock
-from tests.system.network import Network, make_environment, wait_until
+from tests.system.network import ROOT, Network, make_environment, wait_until
 from tests.system.releases import unpack_release
 
 pytestmark = needs_landlock
@@ -53,3 +54,17 @@ def test_direct_calls_are_refused_and_tasks_take_their_place(network):
         assert job["tasks"] > 0
     for node in network.nodes:
         assert node.client.status().faults == 0
+
+
+def test_todays_client_asks_for_an_upgrade_of_the_old_node_and_can_stop_it(network):
+    old = network.nodes[1]
+    with econode.connect(old.home.path) as node, pytest.raises(econode.Refused) as refusal:
+        econode.Executor(node=node)
+    assert "upgrade the node and restart it" in refusal.value.remedy
+    command = [sys.executable, "-m", "node.cli"]
+    options = {"capture_output": True, "text": True, "env": make_environment(ROOT)}
+    status = subprocess.run([*command, "status", "--home", old.home.path], **options)
+    assert "upgrade the node and restart it" in " ".join(status.stderr.split())
+    down = subprocess.run([*command, "down", "--home", old.home.path], **options)
+    assert down.returncode == 0, down.stderr
+    assert not is_locked(old.home)

@@ -6,6 +6,7 @@ from urllib.parse import parse_qs
 import pytest
 
 import econode
+from tests.client.responses import OPENED
 from tests.client.scripted import Scripted
 
 A, B, C = ("aa" * 32, "bb" * 32, "cc" * 32)
@@ -40,7 +41,9 @@ def test_a_batch_goes_on_without_a_gap_when_a_second_committee_gets_tasks():
         {"events": [end(B, 4)], "after": ["main@10", "grown-1@4"]},
         {"events": [end(C, 12)], "after": ["main@12", "grown-1@4"]},
     ]
-    answers = make_answers(tasks=[(200, x) for x in opened], task_events=[(200, x) for x in pages])
+    answers = make_answers(
+        tasks=[(200, OPENED | x) for x in opened], task_events=[(200, x) for x in pages]
+    )
     with Scripted(answers) as server, econode.connect(url=server.url, token="t") as node:
         assert [done.result for done in node.map("work", ["x", "y", "z"], ahead=1)] == [
             b"a",
@@ -56,7 +59,7 @@ def test_a_batch_goes_on_without_a_gap_when_a_second_committee_gets_tasks():
 
 @pytest.mark.parametrize("named", [{}, {"committee": "main"}])
 def test_one_committee_costs_no_further_request_and_a_named_one_is_kept(named):
-    answers = make_answers(tasks=[(200, {"tasks": [A], "position": 5})])
+    answers = make_answers(tasks=[(200, {"tasks": [A], "position": 5, **OPENED})])
     with Scripted(answers) as server, econode.connect(url=server.url, token="t", **named) as node:
         assert [done.result for done in node.map("work", ["x"])] == [b"a"]
     paths = [each[1].partition("?")[0] for each in server.asked]

@@ -18,6 +18,7 @@ from econode.pool.scheduling.events import Cause
 from node.home.config import Capability
 from protocols.genesis import Parameters
 from protocols.messages import BATCHES_MAX
+from tests.client.responses import UNASSIGNED
 from tests.system.conftest import count_offers
 from tests.system.network import Network, wait_until
 from tests.system.test_recovery import CHECKPOINT_BATCHES, FAR, order
@@ -70,8 +71,7 @@ class NodeWithTask(ForgetfulNode):
         self.state = state
 
     async def ask_json(self, _, path):
-        unknown = dict.fromkeys(("executor", "price", "verifiers"))
-        task = {"id": "ab", "state": self.state, "verification": "accepted", **unknown}
+        task = {"id": "ab", "state": self.state, "verification": "accepted", **UNASSIGNED}
         return {"position": 9} if path == "/v1/status" else task
 
 

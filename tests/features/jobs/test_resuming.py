@@ -22,6 +22,7 @@ from node.schemas.service import TaskBatch
 from node.schemas.task_options import TaskOptions
 from node.services import once
 from protocols.economy.operations.operation import Operation
+from tests.client.responses import UNASSIGNED
 from tests.features.forecasts.test_hurrier import Market
 
 RUN = "0" * 32
@@ -45,9 +46,13 @@ class Node:
                 {"id": id_, "items": len(x), "marks": b64encode(b"".join(map(mark, x)))}
                 for id_, x in self.tasks.items()
             ]
-            return {"tasks": tasks, "next": None}
-        unknown = dict.fromkeys(("executor", "price", "verifiers"))
-        return {"id": path.split("/")[3], "state": "settled", "verification": "accepted", **unknown}
+            return {"tasks": tasks, "next": None, "outdated": ()}
+        return {
+            "id": path.split("/")[3],
+            "state": "settled",
+            "verification": "accepted",
+            **UNASSIGNED,
+        }
 
     async def send(self, _, path):
         self.fetched[id_ := path.split("/")[3]] += 1

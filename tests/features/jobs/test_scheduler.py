@@ -18,6 +18,7 @@ from econode.jobs.scheduler import (
     Scheduler,
     choose_capacity,
 )
+from tests.client.responses import OPENED
 
 TASK = "ab" * 32
 
@@ -30,13 +31,13 @@ class Node:
 
     async def ask_json(self, method, path, params=None, body=None, content=None, key=None):
         if path == "/v1/packs/size":
-            return {"items": self.items, "slots": 24, "measuring": False}
+            return {"items": self.items, "slots": 24, "measuring": False, "run_us": 0}
         if method == "PUT":
             return {"digest": "d", "blobs": [{"digest": "d"}] * len((body or {}).get("blobs", ()))}
         self.asked.append([task.get("items", 1) for task in body["tasks"]])
         if self.refusal and max(self.asked[-1]) > 1:
             raise Refused(409, self.refusal, "no", "", "")
-        return {"position": 1, "tasks": [TASK] * len(body["tasks"])}
+        return {"position": 1, "tasks": [TASK] * len(body["tasks"]), **OPENED}
 
 
 def feed(node, inputs):
@@ -75,13 +76,10 @@ async def test_a_pack_that_may_be_open_is_not_submitted_again():
 async def test_a_node_of_an_older_release_is_named_as_the_cause():
     class Older(Node):
         async def ask_json(self, method, path, *params, **request):
-            if path == "/v1/tasks":
-                raise Refused(
-                    400, "invalid-request", "Object contains unknown field `paced`", "", ""
-                )
-            return await super().ask_json(method, path, *params, **request)
+            response = await super().ask_json(method, path, *params, **request)
+            return {key: value for key, value in response.items() if key != "reserved"}
 
-    with pytest.raises(Refused, match=r"older release.*restart the node"):
+    with pytest.raises(Refused, match="upgrade the node and restart it"):
         await feed(Older(), [b"x"]).advance(Capacity(1))
 
 

@@ -27,13 +27,16 @@ def make_node(offers):
             return {"capabilities": listed}
         if path == "/v1/market/wishes":
             node.wishes.append(body)
+        if path == "/v1/status":
+            return {"trading": {"works": True}}
         if path != "/v1/tasks/plan":
             return {}
         if (agents := offers.get(body["capability"].partition("@")[2])) is None:
             raise Refused(404, "unknown-capability", "refused", "", "")
         bidders = [each for each in agents if each != "me"]
         absent = [each for each in agents if each == "off"]
-        return {"obstacles": [], "bidders": bidders, "asks": bidders, "absent": absent, "fees": 1}
+        sellers = {"bidders": bidders, "asks": bidders, "absent": absent}
+        return {"obstacles": [], "fees": 1, "cores": 0, **sellers}
 
     node = SimpleNamespace(ask_json=ask_json, wishes=[])
     return node

@@ -27,7 +27,9 @@ def make_caller(plan, version=f"{PLATFORM}-1"):
             return {"capabilities": [item], "next": after}
         if isinstance(plan, str):
             raise Refused(409, plan, "refused", "", "")
-        return plan
+        if path == "/v1/status":
+            return {"trading": {"works": True}}
+        return {"absent": [], "cores": 0, **plan}
 
     return SimpleNamespace(ask_json=ask_json)
 

@@ -9,6 +9,7 @@ from econode.client.transport import finish
 from econode.errors import NotRunning
 from econode.jobs.scheduler import Capacity, Pace, Scheduler
 from econode.work import make_feeder
+from tests.client.responses import OPENED
 from tests.system.network import ROOT
 
 
@@ -21,7 +22,7 @@ class Returning:
         if not self.is_back:
             self.is_back = True
             raise NotRunning("not-running", "the node has gone")
-        return {"digest": "00", "tasks": ["ab"], "position": 1}
+        return {"digest": "00", "tasks": ["ab"], "position": 1, **OPENED}
 
 
 @pytest.mark.parametrize("inputs", [[b"a"], [object(), b"a", b"b"]])

@@ -220,8 +220,6 @@ def _change(
         if client is None:
             show({"stored": True}, as_json, lambda: ["stored; it applies when the node starts"])
             return
-        # A node of an earlier release reports no sharing state in its status. The call of RELOAD
-        # then fails with an error that tells the user that the node lacks this route.
         current = None if changes else client.status().sharing
         state = client.call(routes.RELOAD) if current is None else current
         show(state, as_json, lambda: render_pairs([describe_state(state), *describe_limits(state)]))

@@ -14,10 +14,9 @@ def show_queue(home: HomeOption = None, json: JsonOption = False) -> None:
     Example:
       econode queue
     """
-    from node.commands.queues import explain_old_node, fetch_queues, render_queues
+    from node.commands.queues import render_queues
+    from node.features.pooling.exec import routes
 
     with open_client(home) as client:
-        queues = fetch_queues(client, is_local=False)
-    if queues is None:
-        raise explain_old_node()
+        queues = client.call(routes.QUEUES, local=False)
     show(queues, json, lambda: render_queues(queues))
