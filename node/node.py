@@ -159,7 +159,7 @@ class Node(NodeContext):
             self.services.start(parts)
             parts.start_soon(self._refresh_peers)
             parts.start_soon(keep_releasing)
-            parts.start_soon(self.driver.idle_polls.run)
+            self.driver.idle_polls.announce()
             if self.config.network.multicast:
                 parts.start_soon(self.neighbours.run)
 

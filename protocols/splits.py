@@ -79,9 +79,8 @@ class Search:
         )
         if len(equal) < len(shared):
             self.found = shared[len(equal)]
-        # Peers with an earlier release send no `previous` hash. Equal batches are then taken as
-        # proof of a common past, except the empty batch without a time, which can occur anywhere in
-        # any history.
+        # A response may lack the `previous` hash. Equal batches are then taken as proof of a common
+        # past, except the empty batch without a time, which can occur anywhere in any history.
         if previous:
             has_common_past = previous == own[start].previous
         else:

@@ -82,7 +82,6 @@ class Following:
         self._updates: deque[Update] = deque()
         self._unconfirmed_peers: set[bytes] = set()
         """Connected peers that have not yet confirmed that they support light nodes' messages."""
-        self._outdated_peers: set[bytes] = set()
         self._requesters: dict[bytes, bytes] = {}
         self.known_accounts: dict[bytes, None] = {}
         """Peers that the members have confirmed to be accounts."""
@@ -169,7 +168,6 @@ class Following:
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Record that the connection to `peer` came up or went down."""
-        self._outdated_peers.discard(peer)
         if is_up:
             self._unconfirmed_peers.add(peer)
         else:
@@ -187,21 +185,12 @@ class Following:
                 " [network] light to false and move ledger.sqlite3 away"
             )
             return [alarm]
-        outdated = len(self._outdated_peers.intersection(committee.members))
-        if self.is_current():
+        if self.is_current() or trio.current_time() <= self._last_current_s + BEHIND_SECONDS_MAX:
             return []
-        if committee.n - outdated >= committee.q:
-            alarm = (
-                f"this light node has not followed its network for {BEHIND_SECONDS_MAX:.0f} s or"
-                f" more, and does no work: {committee.q} members must tell it the same, and"
-                f" {len(self.list_members())} are linked. See `econode peers`"
-            )
-            is_overdue = trio.current_time() > self._last_current_s + BEHIND_SECONDS_MAX
-            return [alarm] if is_overdue else []
         alarm = (
-            f"this light node cannot follow its network: {outdated} of {committee.n} members run a"
-            " release that serves no light nodes. Ask their owners to upgrade, or join without"
-            " --light"
+            f"this light node has not followed its network for {BEHIND_SECONDS_MAX:.0f} s or"
+            f" more, and does no work: {committee.q} members must tell it the same, and"
+            f" {len(self.list_members())} are linked. See `econode peers`"
         )
         return [alarm]
 
@@ -297,7 +286,7 @@ class Following:
 
     async def _probe_new_peers(self) -> None:
         """Ask each new peer whether it supports light nodes, before sending it their messages:
-        older releases would count those messages as protocol faults.
+        a peer without that support would count them as protocol faults.
         """
 
         async def greet(peer: bytes) -> None:
@@ -305,12 +294,9 @@ class Following:
                 is_supported = await self._transport.features.ask(peer, FEATURE)
                 if is_supported and peer in self._unconfirmed_peers:
                     self._unconfirmed_peers.remove(peer)
-                    self._outdated_peers.discard(peer)
                     self._follower.on_link(peer, True, read_timer_ms())
                     self._drain_follower()
                     break
-                if is_supported is False:
-                    self._outdated_peers.add(peer)
                 await trio.sleep(TICK_SECONDS)
             in_progress.remove(peer)
 

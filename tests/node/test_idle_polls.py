@@ -20,19 +20,13 @@ STATUS = Status(
 
 
 @pytest.fixture
-def answers():
-    """Whether each member has the feature."""
-    return dict.fromkeys(MEMBERS, True)
+def connected():
+    return dict.fromkeys(MEMBERS)
 
 
 @pytest.fixture
-async def polls(nursery, answers):
-    async def ask(peer, _feature):
-        return answers[peer]
-
-    features = SimpleNamespace(announce=lambda _: None, ask=ask)
-    polls = IdlePolls(SimpleNamespace(public_key=ME, features=features))
-    nursery.start_soon(polls.run)
+async def polls(connected):
+    polls = IdlePolls(SimpleNamespace(public_key=ME, list_connected=lambda: connected))
     assert await count_sent(polls, 30) == 30
     await count_sent(polls, 5)
     return polls
@@ -72,8 +66,7 @@ async def test_only_news_of_members_resume_the_polls(autojump_clock, polls, peer
     assert await count_sent(polls, 20) == count
 
 
-@pytest.mark.parametrize("answer", [False, None], ids=["earlier release", "unreachable"])
-async def test_polls_go_on_while_a_notifier_may_not_notify(autojump_clock, polls, answers, answer):
-    answers[NOTIFIER] = answer
+async def test_polls_go_on_while_a_notifier_is_unreachable(autojump_clock, polls, connected):
+    del connected[NOTIFIER]
     polls.note_link(NOTIFIER)
     assert await count_sent(polls, 100) == 100

@@ -198,10 +198,7 @@ class Application:
             self._answered = trio.Event()
             with trio.move_on_after(ANSWER_SECONDS_MAX):
                 while self._decision is None:
-                    is_supported = await node.transport.features.ask(gatekeeper, FEATURE)
-                    if is_supported is False:
-                        return "admitted"  # an earlier release admits everybody
-                    if is_supported:
+                    if await node.transport.features.ask(gatekeeper, FEATURE):
                         node.send_to(gatekeeper, AskSeat(committee=node.main_id))
                     with trio.move_on_after(_RESEND_SECONDS):
                         await self._answered.wait()

@@ -47,8 +47,8 @@ class Gate:
         self._pending_requests: dict[bytes, bool] = {}
         """Applicants that are still to be answered, and whether each has withdrawn."""
         self._unannounced: set[bytes] = set()
-        """Applicants that have sent their join operation without asking first, as earlier releases
-        do. They are shown to the owner, but get no answer.
+        """Applicants that have sent their join operation without asking first. They are shown to
+        the owner, but get no answer.
         """
         self._has_requests = trio.Event()
 

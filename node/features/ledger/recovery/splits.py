@@ -202,8 +202,8 @@ class Splits:
     def _must_compare_first(self, place: Place, status: Status, peer_log: _PeerLog) -> bool:
         """Whether to ignore a peer's `Status` until the histories have been compared.
 
-        A peer on an earlier release sends no hash of its newest entry, so the batches that it
-        offers may belong to a conflicting history. If this node is the committee's only member and
+        A `Status` may lack the hash of the peer's newest entry, and the batches that it offers may
+        then belong to a conflicting history. If this node is the committee's only member and
         fetched them unchecked, it would execute and sign a history that it has abandoned.
         """
         core = place.seat.core
@@ -235,7 +235,7 @@ class Splits:
             return True  # the split may have ended
         if not peer_log.shared:
             return False
-        if not status.head:  # earlier releases send no head hash
+        if not status.head:  # only the batches can then show a split
             return place.committee.f == 0
         lead = status.executed - place.chain.get_position()
         if lead == 0:
