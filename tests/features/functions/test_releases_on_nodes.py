@@ -1,4 +1,4 @@
-"""A node of the release before runs and one of today's buy direct calls from each other."""
+"""A node of release 0.3.0, which keeps no runs, trades only tasks with one of today's."""
 
 import json
 import subprocess
@@ -7,8 +7,9 @@ import sys
 import pytest
 
 import econode
+from node.maintenance.doctor import is_locked
 from tests.features.native.seller import needs_landlock
-from tests.system.network import Network, make_environment, wait_until
+from tests.system.network import ROOT, Network, make_environment, wait_until
 from tests.system.releases import unpack_release
 
 pytestmark = needs_landlock
@@ -42,7 +43,7 @@ def run_python(node, *words):
     return subprocess.check_output(command, cwd=node.root, env=environment, text=True)
 
 
-def test_each_release_buys_from_the_other(network):
+def test_direct_calls_are_refused_and_tasks_take_their_place(network):
     for seller in network.nodes:
         run_python(seller, "-m", "node.cli", "share", "on", "--home")
     for buyer in network.nodes:
@@ -50,5 +51,20 @@ def test_each_release_buys_from_the_other(network):
             wait_until(lambda: node.plan("native")["asks"], "an offer")
             assert run_python(buyer, "-c", BUYER) == "210\n"
             (job,) = node.ask("GET", "/v1/jobs")["jobs"]
-        assert job["tasks"] == 0
-        assert sum(each["calls"] for each in job["machines"] if each["seller"]) >= 20
+        assert job["tasks"] > 0
+    for node in network.nodes:
+        assert node.client.status().faults == 0
+
+
+def test_todays_client_asks_for_an_upgrade_of_the_old_node_and_can_stop_it(network):
+    old = network.nodes[1]
+    with econode.connect(old.home.path) as node, pytest.raises(econode.Refused) as refusal:
+        econode.Executor(node=node)
+    assert "upgrade the node and restart it" in refusal.value.remedy
+    command = [sys.executable, "-m", "node.cli"]
+    options = {"capture_output": True, "text": True, "env": make_environment(ROOT)}
+    status = subprocess.run([*command, "status", "--home", old.home.path], **options)
+    assert "upgrade the node and restart it" in " ".join(status.stderr.split())
+    down = subprocess.run([*command, "down", "--home", old.home.path], **options)
+    assert down.returncode == 0, down.stderr
+    assert not is_locked(old.home)
