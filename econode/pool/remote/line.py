@@ -26,6 +26,7 @@ from econode.formats.direct_packs import (
     DURABLE_RUN,
     FRAME,
     NOTICE,
+    RUN,
     TARGET,
     FrameParser,
 )
@@ -80,13 +81,15 @@ class Line:
         self, seller: str, least_ms: int, terms: bytes, data: bytes, on_ending: OnEnding
     ) -> int | None:
         """Send a pack, and return its number; None if the line has closed. `terms` are those of a
-        durable run."""
+        durable run, or empty."""
         with self._lock:
             if not self.is_open:
                 return None
             number = next(self._pack_numbers)
             self._callbacks[number] = on_ending
-            head = FRAME.pack(DURABLE_RUN, number, TARGET.size + len(terms) + len(data))
+            head = FRAME.pack(
+                DURABLE_RUN if terms else RUN, number, TARGET.size + len(terms) + len(data)
+            )
             self._write(b"".join([head, TARGET.pack(seller.encode(), least_ms), terms, data]))
         return number
 
