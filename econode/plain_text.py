@@ -42,7 +42,8 @@ def decode(data: bytes) -> str:
     """
     encoding = json.detect_encoding(data)
     try:
-        text = data.decode(encoding)
+        # `echo >>FILE` leaves a lone byte behind UTF-16 and UTF-32, which is no character.
+        text = codecs.getincrementaldecoder(encoding)().decode(data, encoding.startswith("utf-8"))
     except UnicodeDecodeError as error:
         line = error.object[: error.start].decode(encoding, "replace").count("\n") + 1
         raise NotText("-".join(encoding.upper().split("-")[:2]), line) from None

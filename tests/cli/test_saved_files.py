@@ -24,6 +24,7 @@ FORMS = {
     "UTF-16 without a mark": lambda text: text.encode("utf-16-le"),
     "blanks behind it": lambda text: text.encode() + b" \n\n\t\n",
     "zeros behind it": lambda text: text.encode() + b"\0\0\0",
+    "UTF-16 and a lone byte": lambda text: ("\ufeff" + text).encode("utf-16-le") + b"\n",
 }
 
 

@@ -212,7 +212,7 @@ class Commands:
 
     def do_durable(self) -> None:
         node = self.real()
-        node.drive(node.seat.on_durable(node.ledger[-1].seq, self.world.now_ms))
+        node.drive(node.seat.on_durable(node.ledger[-1].position, self.world.now_ms))
 
     def do_deadline(self, time_ms: str) -> None:
         for node in self.world.nodes:

@@ -94,7 +94,7 @@ def test_nobody_enters_before_its_ledger_is_durable():
         node.is_durable_at_once = True
     for node in world.nodes:
         if node.ledger:
-            node.drive(node.seat.on_durable(node.ledger[-1].seq, world.now_ms))
+            node.drive(node.seat.on_durable(node.ledger[-1].position, world.now_ms))
     run(world)
     check_agree(world, 1)
     submit_and_run(world)

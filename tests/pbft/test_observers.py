@@ -50,10 +50,10 @@ def test_a_false_certificate_is_the_fault_of_who_gave_it():
             return
         batches = [
             CommittedBatch(
-                *(b.seq, b.time_ms, b.operations, b.proof, node.certificates.get(1, b"lie"))
+                *(b.position, b.time_ms, b.operations, b.proof, node.certificates.get(1, b"lie"))
             )
             for b in node.ledger
-            if b.seq >= start
+            if b.position >= start
         ]
         answer = Batches(committee=COMMITTEE, batches=tuple(batches))
         world.queues[node.key.public, to].append(encode_frame(answer))

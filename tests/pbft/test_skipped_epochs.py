@@ -114,7 +114,7 @@ def test_who_executed_the_end_of_its_epoch_needs_its_certificate_alone() -> None
     def serve(node: Node, to: bytes, start: int) -> None:
         """Up to the first end, without a certificate."""
         held, known = node.ledger, node.certificates
-        node.ledger, node.certificates = [d for d in held if d.seq <= end], {}
+        node.ledger, node.certificates = [d for d in held if d.position <= end], {}
         honest(node, to, start)
         node.ledger, node.certificates = held, known
 

@@ -189,7 +189,7 @@ class Node:
         world = self.world
         self.application = world.make_application()
         rows = [*self.rows.values(), *self.states.load(self.application)]
-        trail = Trail(CHECKPOINT_BATCHES, self.ledger[-1].seq if self.ledger else 0)
+        trail = Trail(CHECKPOINT_BATCHES, self.ledger[-1].position if self.ledger else 0)
         for done in self.ledger:
             if done.position <= self.application.position:
                 continue
@@ -358,10 +358,10 @@ class World:
     def serve(self, node: Node, to: bytes, start: int) -> None:
         batches = [
             CommittedBatch(
-                b.seq, b.time_ms, b.operations, b.proof, node.certificates.get(b.seq, b"")
+                b.position, b.time_ms, b.operations, b.proof, node.certificates.get(b.position, b"")
             )
             for b in node.ledger
-            if b.seq >= start
+            if b.position >= start
         ][:8]
         if batches and batches[0].seq != start:
             batches = []

@@ -32,10 +32,7 @@ NOT_RUN = {
         "it installs from a package index; test_install_lines.py pastes it",
     ),
     "eco/bin/": "it needs that installation",
-    **dict.fromkeys(
-        ("docker ", "for n in 1 2 3 4; do docker "),
-        "it needs a container engine; `make image-test` runs the image",
-    ),
+    "docker ": "it needs a container engine; `make image-test` runs the image",
     "kubectl ": "it needs a cluster; tests/deploy checks the manifests",
     **dict.fromkeys(
         ("useradd ", "cp /opt/", "install -D ", "systemctl ", "sudo "), "it changes the machine"

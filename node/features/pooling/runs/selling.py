@@ -30,6 +30,7 @@ from node.features.pooling.runs.store import RunStore
 from node.features.pooling.sharing.blocking import Blocking
 from node.machine.beat import await_beat
 from node.place import NodeContext
+from protocols.bounded import put_newest
 
 ALL_WAITING_MAX = 5 * WAITING_MAX
 DRAIN_SECONDS = 10.0
@@ -40,6 +41,7 @@ _STOP_SECONDS_MAX = 5.0
 _NO_JOB = bytes(32)
 _SHOWN_JOB_BYTES = 6
 _SAVE_USE_SECONDS = 60.0
+_WITHDRAWN_JOBS_MAX = 1_024
 
 
 class Sales:
@@ -54,6 +56,8 @@ class Sales:
         self.arrival = trio.Event()
         self._past_surcharges = Counter[bytes]()
         self._drains_until = self._use_saved_at = -inf
+        self.withdrawn_jobs: dict[tuple[bytes, bytes], None] = {}
+        """The buyers and ids of the latest jobs that have left this queue, and may come back."""
 
     @property
     def is_draining(self) -> bool:
@@ -256,6 +260,8 @@ class Sales:
             if sale := self.find(buyer, sale_id):
                 sale.withdraw(runs)
         withdrawn = [run.id for run in runs if run.is_withdrawn]
+        if withdrawn:
+            put_newest(self.withdrawn_jobs, (buyer, job), None, _WITHDRAWN_JOBS_MAX)
         for run in runs:
             if run.is_withdrawn and run.state is RunState.ENDED:
                 run.change_state(RunState.RELEASED)  # it has nothing to fetch

@@ -132,7 +132,9 @@ class CommandSales(StoredWare):
         work.data = b""  # from now on it is on disk
         order: Order = messages.decode(data, Order)
         _check_order(order)
-        if order.revision < REVISION_MIN:
+        # A job that has left this queue for a seller that then refused it is no new work.
+        is_new = (work.buyer, order.job) not in self._sales.withdrawn_jobs
+        if order.revision < REVISION_MIN and is_new:
             raise CallFailed(
                 "failed", f"your own machine {TOO_OLD}; upgrade it, and restart its node"
             )
