@@ -131,6 +131,14 @@ class OfferEnded:
 
 
 @dataclass(frozen=True, slots=True)
+class Supplied:
+    """`peer` has offered the blob and sent all of it, which shows that it has the content."""
+
+    peer: bytes
+    digest: bytes
+
+
+@dataclass(frozen=True, slots=True)
 class Misbehaved:
     """`peer` violated the protocol."""
 
@@ -139,7 +147,17 @@ class Misbehaved:
 
 
 Action = (
-    Send | Lookup | Read | Measure | Begin | Write | Complete | Failed | OfferEnded | Misbehaved
+    Send
+    | Lookup
+    | Read
+    | Measure
+    | Begin
+    | Write
+    | Complete
+    | Failed
+    | OfferEnded
+    | Supplied
+    | Misbehaved
 )
 
 

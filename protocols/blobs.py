@@ -36,6 +36,7 @@ from protocols.blob_messages import (
     OfferEnded,
     Read,
     Send,
+    Supplied,
     Write,
 )
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
@@ -196,10 +197,17 @@ class BlobTransfers:
 
     def stored(self, digest: bytes) -> list[Action]:
         """Take the host's answer to a `Complete` action: the blob is verified and stored
-        durably."""
-        fetch = self._fetches.pop(digest, None)
-        peers = sorted(fetch.offered_by) if fetch else []
-        return [Send(peer, BlobHave(digest=digest)) for peer in peers]
+        durably. The host decides anew on the offers of those who have not supplied it."""
+        if (fetch := self._fetches.pop(digest, None)) is None:
+            return []
+        actions: list[Action] = []
+        for peer in sorted(fetch.offered_by):
+            if fetch.sources == {peer}:
+                actions += [Supplied(peer, digest), Send(peer, BlobHave(digest=digest))]
+            else:
+                self._lookups[peer, digest] = fetch.size
+                actions.append(Lookup(peer, digest, fetch.size))
+        return actions
 
     def corrupt(self, digest: bytes, now_ms: int) -> list[Action]:
         """Take the host's answer to a `Complete` action: the bytes do not match the digest. Fetch

@@ -13,7 +13,7 @@ from econode.exec import routes as job_routes
 from econode.exec.describe.options import Options
 from econode.exec.display import shorten
 from econode.exec.link import Link
-from econode.exec.place.auction import Auction, Ranking
+from econode.exec.place.auction import Auction, Ranking, Ties
 from econode.exec.place.probes import Probes
 from econode.folders.consent import Consent
 from econode.folders.history import History, locate_history
@@ -74,6 +74,10 @@ class OpenJob:
             folder = os.fsdecode(root)
             self._projects[root] = Project(folder, self.options.variables, self.consent.token)
         return self._projects[root]
+
+    def rank_bids(self, ties: Ties) -> Ranking:
+        """The bids for the job's first choice of sellers, which may take a question."""
+        return self.auction.rank_or_ask(ties, is_owner=not self.consent.token)
 
     def probe_early(self) -> None:
         for root in self.consent.list_roots():

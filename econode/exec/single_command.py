@@ -72,7 +72,7 @@ def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:
 
         chain = resolve_after(job)
     ties = read_ties(job, chain.find_seller() if chain else "")
-    ranking = job.auction.rank(ties)
+    ranking = job.rank_bids(ties)
     winner = placer.choose(ranking.bids)
     while True:
         award = _buy_at(job, packer, ranking, winner, chain)

@@ -7,7 +7,7 @@ import sqlite3
 import threading
 import time
 from collections.abc import Iterable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
 from econode.machine.cache_folder import find_cache
@@ -41,6 +41,16 @@ DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ? AND (written_s < ? 
 def locate_history(folder: str) -> Path:
     name = hashlib.sha256(os.fsencode(folder)).hexdigest()[:32]
     return find_cache() / "folders" / f"{name}.sqlite3"
+
+
+def list_keys_of_all_folders(topic: str) -> set[bytes]:
+    """A topic's keys in the record of each folder. One that cannot be read adds none."""
+    keys = set[bytes]()
+    for path in locate_history("").parent.glob("*.sqlite3"):
+        with suppress(sqlite3.Error), closing(sqlite3.connect(path)) as database:
+            rows = database.execute("SELECT key FROM notes WHERE topic = ?", (topic,))
+            keys.update(key for (key,) in rows)
+    return keys
 
 
 class History:

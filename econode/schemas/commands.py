@@ -1,6 +1,6 @@
 """Requests and responses about commands."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -21,6 +21,9 @@ class CommandBid(Answer, frozen=True):
 
     `wait_s` is its estimate of the time until the start. `speed` is learnt from this account's
     runs. `reputation` is its score, and `loss` the share of lost, late or wrong runs; 0 to 1.
+
+    `reader` says whether it is on the list of who may read the owner's work. `too_dear` says why
+    its rate takes a new yes or a budget, if it does.
     """
 
     peer: str
@@ -38,6 +41,8 @@ class CommandBid(Answer, frozen=True):
     reputation: float = 0.0
     loss: float = 0.0
     bytes_per_s: int = 0
+    reader: Literal["listed", "unlisted", "removed"] = "listed"
+    too_dear: str = ""
 
 
 class CommandBids(Answer, frozen=True):

@@ -178,6 +178,7 @@ class Comparer:
         node = self._place.node
         committee = self._place.committee
         digest = await node.blobs.store.put(output)
+        node.blobs.recipients.add([(digest, self._task.requester)])
         others = [key for key in committee.members if key != node.key.public]
         copies = committee.f + 1 - committee.is_member(node.key.public)
         with trio.move_on_after(self._compute_transfer_s()):

@@ -36,7 +36,6 @@ REFETCH_SECONDS = 120.0
 RUN_SECONDS_MAX = 60.0
 """The time limit for running the sample of a capability from config.toml."""
 LISTS_CACHED_MAX = 256
-_DEFAULT_INPUT_DIGEST = hashlib.sha256(SAMPLE).digest()
 
 
 class Samples:
@@ -44,7 +43,7 @@ class Samples:
 
     For a capability that `econode serve` provides, that program supplies the sample's digests. A
     capability from config.toml is run here, on the input in its `sample` setting. Without that
-    setting it is run on the default input, once another seller has published a result for it.
+    setting it is run on the default input, once another seller offers it too.
     """
 
     def __init__(self, node: NodeContext, offers: Offers) -> None:
@@ -81,9 +80,7 @@ class Samples:
 
     def _start_runs(self, nursery: trio.Nursery) -> None:
         for id_, text in list(self._pending_inputs.items()):
-            is_wanted = text is not None or any(
-                sample.input == _DEFAULT_INPUT_DIGEST for sample in self._read_others(id_).values()
-            )
+            is_wanted = text is not None or list_other_sellers(self._node, id_)
             if is_wanted and id_ not in self._running and self._node.executor.health.can_run(id_):
                 self._running.add(id_)
                 nursery.start_soon(self._run, id_, SAMPLE if text is None else text.encode())
@@ -121,7 +118,7 @@ class Samples:
         This node's own output counts towards the majority, so a single dishonest seller cannot
         alarm everybody.
         """
-        others = self._read_others(own.capability)
+        others = read_other_samples(self._node, own.capability)
         results = {
             agent: sample.output for agent, sample in others.items() if sample.input == own.input
         }
@@ -137,21 +134,24 @@ class Samples:
             "outvoted result is fined: make the results equal, or offer it as `accepted`"
         )
 
-    def _read_others(self, capability: bytes) -> dict[bytes, Sample]:
-        """The samples of the other sellers that offer the capability now."""
-        node = self._node
-        samples = {}
-        for place in node.places.values():
-            for agent, offered in place.chain.state.offers():
-                published = node.logs.directory.get_data(agent, *SAMPLES)
-                sample = _decode(published.value).get(capability) if published else None
-                if (
-                    sample
-                    and agent != node.key.public
-                    and any(offer.id == capability for offer in offered)
-                ):
-                    samples[agent] = sample
-        return samples
+
+def read_other_samples(node: NodeContext, capability: bytes) -> dict[bytes, Sample]:
+    """The samples of the other sellers that offer the capability now."""
+    samples = {}
+    for seller in list_other_sellers(node, capability):
+        published = node.logs.directory.get_data(seller, *SAMPLES)
+        if published and (sample := _decode(published.value).get(capability)):
+            samples[seller] = sample
+    return samples
+
+
+def list_other_sellers(node: NodeContext, capability: bytes) -> set[bytes]:
+    return {
+        seller
+        for place in node.places.values()
+        for seller, offered in place.chain.state.offers()
+        if seller != node.key.public and any(offer.id == capability for offer in offered)
+    }
 
 
 @lru_cache(LISTS_CACHED_MAX)

@@ -1,12 +1,15 @@
-"""Reruns recently checked tasks as a trial, before this node offers a capability as `exact`.
+"""Tries a capability (a type of task), before this node offers it as `exact`.
 
 Checkers rerun `exact` tasks, so a machine whose results differ would be outvoted and fined. The
-trial finds that out for free, and the capability (a type of task) is then not offered. A trial is
-bounded in tasks and time. If it finds nothing to compare, the capability is offered.
+trial finds that out for free, and the capability is then not offered. It compares with the samples
+that other sellers publish, and reruns recent tasks in which this node took part. The tasks of
+others are not its to read. A trial is bounded in tasks and time. If it finds nothing to compare,
+the capability is offered.
 """
 
 import hashlib
 import logging
+from collections import Counter
 from contextlib import suppress
 from dataclasses import dataclass
 
@@ -20,9 +23,11 @@ from econode.formats.pack_format import (
     decode_results,
     encode_results,
 )
+from econode.offering import SAMPLE
 from identity.sealing import is_sealed
 from node.agents.cases import list_cases
 from node.agents.offers import Offers
+from node.agents.samples import list_other_sellers, read_other_samples
 from node.home.config import Capability
 from node.logger.lines import about
 from node.place import NodeContext, Place
@@ -31,6 +36,7 @@ from node.replication.blobs import BlobUnavailable
 from node.text.differences import format_differing_excerpts, format_digest
 from node.work.context import RunContext
 from node.work.executor import Completed, ExecutorClosed, Failed
+from protocols.agents.samples import Sample
 
 logger = logging.getLogger("econode.agent")
 
@@ -45,6 +51,8 @@ FETCH_SECONDS_MAX = 3.0
 """The longest wait for the download of an accepted result, which the error message shows beside
 this node's result.
 """
+SAMPLES_WAIT_SECONDS_MAX = 3.0
+"""The longest wait for the samples of other sellers, whose logs a new node may still lack."""
 _POLL_SECONDS = 0.05
 
 
@@ -141,7 +149,7 @@ class Trials:
         cases, is_proven = await self._list_cases(capability)
         compared = 0
         with trio.move_on_after(PROVEN_SECONDS_MAX if is_proven else TRIAL_SECONDS_MAX) as timer:
-            for case in cases:
+            for case in filter(self._may_rerun, cases):
                 if compared == TASKS_MAX:
                     break
                 if trio.current_time() + case.run_s > timer.deadline:
@@ -152,17 +160,63 @@ class Trials:
                 elif own is not None:
                     timer.deadline = float("inf")
                     return await self._describe_difference(case, own)
+            witnesses = {key for case in cases for key in _split_keys(case.row.holders)}
+            return await self._compare_samples(capability, witnesses)
         return ""
 
+    def _may_rerun(self, case: _Case) -> bool:
+        me, row = self._node.key.public, case.row
+        is_party = me in (row.requester, row.winner, *_split_keys(row.verifiers))
+        has_strike = any(x.task == row.task for x in case.place.chain.state.list_strikes(me))
+        return (is_party or has_strike) and self._offers.serves(row.capability, row.requester)
+
+    async def _compare_samples(self, capability: bytes, witnesses: set[bytes]) -> str:
+        """Describe how this node's result for a sample differs from that of most `witnesses`.
+
+        Those are the sellers whose results have passed checks. Anybody else could publish a false
+        sample to keep rivals away, and so could one of them alone: this node counts as one, too.
+        """
+        witnesses &= list_other_sellers(self._node, capability)
+        with trio.move_on_after(SAMPLES_WAIT_SECONDS_MAX if len(witnesses) > 1 else 0):
+            while witnesses - read_other_samples(self._node, capability).keys():
+                await trio.sleep(_POLL_SECONDS)
+        samples = read_other_samples(self._node, capability)
+        counts = Counter(samples[seller] for seller in witnesses & samples.keys())
+        for sample, count in counts.most_common():
+            own = await self._run_sample(sample) if count > 1 else None
+            if own is not None and count > 1 + counts[Sample(capability, sample.input, own)]:
+                ours = format_digest(own) if own else "no result"
+                difference = f"{ours}, and {count} other sellers get {format_digest(sample.output)}"
+                return self._explain(capability, f"for their sample it gives {difference}")
+        return ""
+
+    async def _run_sample(self, sample: Sample) -> bytes | None:
+        """The digest of this node's result for another seller's sample; empty if it rejects that.
+
+        None if this node lacks the sample's input, of which sellers publish only the digest.
+        """
+        capability = sample.capability
+        loans = (x.sample for x in self._offers.loans.values() if x.spec.id == capability)
+        if own := next((x for x in loans if x and x.input == sample.input), None):
+            return own.output
+        item = self._offers.rerun_entries.get(capability)
+        for data in (SAMPLE, *([item.sample.encode()] if item and item.sample else ())):
+            if hashlib.sha256(data).digest() == sample.input:
+                context = RunContext(self._node.key.public)
+                outcome = await self._node.executor.execute(capability, data, context=context)
+                if isinstance(outcome, Completed):
+                    return hashlib.sha256(outcome.output).digest()
+                return b"" if outcome.rejection else None
+        return None
+
     async def _list_cases(self, capability: bytes) -> tuple[list[_Case], bool]:
-        """The tasks to rerun, and whether this node has accepted results and no strike."""
+        """Recent checked tasks, and whether this node has accepted results and no strike."""
         me = self._node.key.public
         places = list(self._node.places.values())
         cases = [
             _Case(place, case.row, case.lease_ms, case.run_ms / 1_000)
             for place in places
             for case in await list_cases(place, me, capability)
-            if self._offers.serves(capability, case.row.requester)
         ]
         strikes = (strike for place in places for strike in place.chain.state.list_strikes(me))
         has_strike = any(strike.capability == capability for strike in strikes)
@@ -228,11 +282,16 @@ class Trials:
             accepted = await self._node.blobs.fetch(row.output, row.output_bytes, holders)
             if isinstance(own, bytes):
                 ours, theirs = format_differing_excerpts(own, accepted)
+        difference = f"it gives {ours}, and the accepted result is {theirs}"
+        return self._explain(
+            row.capability, f"for the input of task {row.task.hex()[:12]} {difference}"
+        )
+
+    def _explain(self, capability: bytes, difference: str) -> str:
         return (
-            f"capability {self._offers.get_name(row.capability)} is not offered, because it would "
-            f"be outvoted: for the input of task {row.task.hex()[:12]} it gives {ours}, and the "
-            f"accepted result is {theirs}. Make its results equal (libraries, threads, rounding) "
-            "and start it again, or offer it as `accepted` or under another version"
+            f"capability {self._offers.get_name(capability)} is not offered, because it would be"
+            f" outvoted: {difference}. Make its results equal (libraries, threads, rounding) and"
+            " start it again, or offer it as `accepted` or under another version"
         )
 
 

@@ -6,6 +6,9 @@ bounded queue for one task, so a slow disk delays blobs but never consensus.
 
 A small blob is sent right after its offer, which saves the receiver's want. A receiver that has
 already sent the want ignores the second copy.
+
+A peer gets only the blobs that the `RecipientBook` grants it. One that offers a blob of others must
+send it all the same, and so becomes a recipient.
 """
 
 import contextlib
@@ -27,6 +30,7 @@ from node.replication.blob_store import (
     StoreFull,
     Writer,
 )
+from node.replication.recipients import RecipientBook
 from protocols.blob_messages import (
     Action,
     Answer,
@@ -43,6 +47,7 @@ from protocols.blob_messages import (
     OfferEnded,
     Read,
     Send,
+    Supplied,
     Write,
 )
 from protocols.blobs import BlobTransfers
@@ -56,6 +61,8 @@ WORK_AT_ONCE = 16
 OFFERS_AT_ONCE = 16
 """The most offers pending at one peer. A peer accepts at most twice as many."""
 TIMER_SECONDS = 1.0
+REFUSE_AFTER_MS = 3_000
+"""A want without a right waits this long, since the peer's ledger may be ahead of this node's."""
 FAILED_KEPT_MAX = 1_024
 """The number of reasons for failed fetches that are kept for the waiting callers."""
 
@@ -86,7 +93,10 @@ class Blobs:
         self.store = store
         self._send = send
         self._clock_ms = clock_ms
+        self.recipients = RecipientBook()
         self._transfers = BlobTransfers()
+        self._held_back: dict[Read, int] = {}
+        """The reads that wait for their right, each with the time of its refusal."""
         self._writers: dict[bytes, Writer] = {}
         self._fully_received: list[Writer] = []
         """Blobs whose last chunk has come; they are finished together."""
@@ -125,6 +135,11 @@ class Blobs:
     def handle(self, peer: bytes, message: Message) -> None:
         """Queue a peer's message. A full queue drops it, and the peer asks again."""
         self._enqueue_or_drop(lambda: self._transfers.handle(peer, message, self._clock_ms()))
+
+    def retry_reads(self) -> None:
+        """Serve the peers that have got their right meanwhile, and refuse the overdue ones."""
+        if self._held_back:
+            self._enqueue_or_drop(lambda: list(self._held_back))
 
     def note_link(self, peer: bytes, is_up: bool) -> None:
         """Record that the connection to `peer` came up or went down."""
@@ -209,6 +224,7 @@ class Blobs:
 
     async def _offer(self, peer: bytes, digest: bytes, size: int) -> bool:
         limiter = self._limiters.setdefault(peer, trio.CapacityLimiter(OFFERS_AT_ONCE))
+        self.recipients.note_offer(digest, peer)
         async with limiter:
             offer = self._offers.get((peer, digest))
             if offer is None:
@@ -238,6 +254,7 @@ class Blobs:
         while True:
             await await_beat(TIMER_SECONDS)
             self._enqueue_or_drop(lambda: self._transfers.on_timer(self._clock_ms()))
+            self.retry_reads()
 
     async def _perform_all(self, actions: list[Action]) -> None:
         todo = list(reversed(actions))
@@ -249,16 +266,16 @@ class Blobs:
             case Send():
                 await self._send_or_delay(action)
             case Lookup():
-                is_stored = self.store.store.has(action.digest)
-                answer = Answer.HELD if is_stored else Answer.WANTED
+                is_known = self.recipients.has(action.digest, action.peer)
+                is_held = is_known and self.store.store.has(action.digest)
+                answer = Answer.HELD if is_held else Answer.WANTED
                 return self._transfers.looked_up(
                     action.peer, action.digest, answer, self._clock_ms()
                 )
             case Read():
                 return await self._read(action)
             case Measure():
-                is_stored = self.store.store.has(action.digest)
-                size = self.store.store.size(action.digest) if is_stored else None
+                size = self.store.store.size(action.digest) if self._may_serve(action) else None
                 return self._transfers.measured(action.peer, action.digest, size)
             case Begin():
                 return await self._begin(action)
@@ -271,6 +288,8 @@ class Blobs:
                 self._fail_fetch(action.digest, action.reason)
             case OfferEnded():
                 self._end_offer(action)
+            case Supplied():
+                self.recipients.add([(action.digest, action.peer)])
             case Misbehaved():
                 logger.warning(
                     "peer %s broke the protocol for transferring task inputs and results: %s",
@@ -294,11 +313,20 @@ class Blobs:
                 data = await self.store.read(message.digest, 0, message.size)
                 self._send(peer, BlobChunk(digest=message.digest, offset=0, data=data))
 
+    def _may_serve(self, action: Read | Measure) -> bool:
+        is_stored = self.store.store.has(action.digest)
+        return is_stored and self.recipients.may_get(action.digest, action.peer)
+
     async def _read(self, action: Read) -> list[Action]:
-        try:
-            data = await self.store.read(action.digest, action.offset, action.size)
-        except (BlobAbsent, BlobError):
-            data = b""
+        data = b""
+        if self._may_serve(action):
+            with contextlib.suppress(BlobAbsent, BlobError):
+                data = await self.store.read(action.digest, action.offset, action.size)
+        elif self.store.store.has(action.digest):
+            now_ms = self._clock_ms()
+            if now_ms < self._held_back.setdefault(action, now_ms + REFUSE_AFTER_MS):
+                return []
+        self._held_back.pop(action, None)
         return self._transfers.read_done(
             action.peer, action.digest, action.offset, action.size, data or None
         )

@@ -3,9 +3,13 @@
 Fetches files with `protocols/files/fetching.py`, serves chunks, and on a committee member stores
 ("holds") the files that others ask it to. Disk access runs in threads, so a slow disk delays no
 vote.
+
+A file's root is a secret that lets its holder fetch the file, until a task publishes it. A file
+that has recipients in the `RecipientBook` goes only to those, and to the parties of its tasks.
 """
 
 import logging
+import secrets
 from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import AsyncExitStack, suppress
@@ -26,6 +30,7 @@ from node.logger.lines import about
 from node.machine.clock import read_timer_ms
 from node.replication import file_store
 from node.replication.file_store import FileStore, NoRoom
+from node.replication.recipients import RecipientBook
 from protocols.bounded import put_newest
 from protocols.files import fetching
 from protocols.files.messages import (
@@ -41,7 +46,7 @@ from protocols.files.messages import (
     decode_file_message,
 )
 from protocols.files.swapping import SWAPPED_BYTES_MIN, Recipients, encode_states
-from protocols.files.tree import CHUNK_BYTES, count_chunks
+from protocols.files.tree import CHUNK_BYTES, count_chunks, is_chunk
 
 logger = logging.getLogger("econode.blobs")
 
@@ -66,6 +71,8 @@ _CO_SELLER_SECONDS = 600.0
 _ASLEEP_MS = 2_000
 """A gap of this length between two ticks means that this node was stopped or asleep."""
 _POLL_SECONDS = 1.0
+_PROOFS_MAX = 16_384
+_PROOF_SECONDS, _PROOF_POLL_SECONDS = 10.0, 0.02
 _NON_MEMBERS = b""
 
 
@@ -142,8 +149,12 @@ class FileTransfers:
         store: FileStore,
         transport: Transport,
         holds_files: Callable[[], bool],
+        book: RecipientBook,
         swaps: bool = True,
     ) -> None:
+        self.book = book
+        self._proofs: dict[tuple[bytes, FileRef], int] = {}
+        """The index of the chunk by which each peer is to show that it has a file."""
         self._swaps = swaps
         self.recipients = Recipients()
         self._co_sellers: dict[bytes, float] = {}
@@ -252,6 +263,8 @@ class FileTransfers:
         that time nor this node's sleep counts against the timeouts for holders that send nothing.
         With `is_from_buyer`, the sponsor may name other sellers that have parts of the file.
         """
+        if is_from_buyer and self.book.is_anothers(file.root, sponsor):
+            await self._await_proof(file, sponsor, away_s)
         if (path := self._find(file)) is not None:
             return path
         if self._nursery is None:
@@ -283,6 +296,7 @@ class FileTransfers:
         Returns True if the member holds the file, False if it is still fetching the file, and None
         if it does not answer. If it refuses, returns the number of bytes that it has room for.
         """
+        self.book.note_offer(file.root, member)
         send, receive = trio.open_memory_channel[object](2)
         files = self._listeners.setdefault(member, {})
         files.setdefault(file, []).append(send)
@@ -308,6 +322,32 @@ class FileTransfers:
                 del files[file]
             if not files:
                 del self._listeners[member]
+
+    def ask_for_proof(self, file: FileRef, peer: bytes) -> None:
+        """Ask a peer for a chunk of a file. If it sends that, it becomes a recipient."""
+        index = self._proofs.get((peer, file), secrets.randbelow(count_chunks(file.size)))
+        put_newest(self._proofs, (peer, file), index, _PROOFS_MAX)
+        self._streams.send(peer, schema.encode(FileWant(file, index)))
+
+    async def _await_proof(self, file: FileRef, buyer: bytes, away_s: float) -> None:
+        """A buyer must not get at the copy that another buyer has left here."""
+        with trio.move_on_after(max(away_s, fetching.STALL_MS_MAX / 1_000)):
+            while True:
+                self.ask_for_proof(file, buyer)
+                with trio.move_on_after(_PROOF_SECONDS):
+                    while not self.book.has(file.root, buyer):
+                        await trio.sleep(_PROOF_POLL_SECONDS)
+                    return
+        raise FileUnavailable("its buyer does not have it")
+
+    def _check_proof(self, peer: bytes, chunk: FileChunk) -> None:
+        if self._proofs.get((peer, chunk.file)) == chunk.index:
+            del self._proofs[peer, chunk.file]
+            if is_chunk(chunk.file, chunk.index, chunk.data, chunk.path):
+                self.book.add([(chunk.file.root, peer)])
+
+    def _may_serve(self, file: FileRef, peer: bytes) -> bool:
+        return not self.book.is_anothers(file.root, peer) or self.book.may_get(file.root, peer)
 
     def _find(self, file: FileRef) -> Path | None:
         entry = self._store.entries.get(file)
@@ -442,11 +482,15 @@ class FileTransfers:
         bytes. Raises InvalidBytes.
         """
         match message := decode_file_message(frame):
+            case FileAsk(file) | FileWant(file) if not self._may_serve(file, peer):
+                self._streams.send(peer, schema.encode(FileHave(file, 0, False)))
             case FileAsk():
                 self._answer_ask(peer, message)
             case FileWant(file, index):
                 self._streams.send(peer, partial(self._make_chunk, peer, file, index))
             case FileHold(file):
+                if self._holds_files() and self.book.is_anothers(file.root, peer):
+                    self.ask_for_proof(file, peer)
                 self._streams.send(peer, self._answer_hold(peer, file))
             case FileRefuse(file):
                 self._notify_offers(peer, [file], message)
@@ -454,6 +498,7 @@ class FileTransfers:
                 self._handle_have(peer, message)
             case FileChunk():
                 self.received_bytes += len(message.data)
+                self._check_proof(peer, message)
                 for chunk in self._perform(self._fetches.on_chunk(peer, message, read_timer_ms())):
                     if self._downloads[chunk.file].is_patient:  # this node needs the file itself
                         self._streams.refund_requested_data(peer, len(chunk.data))

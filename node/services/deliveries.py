@@ -25,6 +25,7 @@ from node.replication.blob_store import BlobAbsent
 from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
 from node.replication.receipts import NotHeld
 from node.services.files import Files
+from protocols.bounded import put_newest
 from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.files.tree import rank_holders
 
@@ -38,6 +39,7 @@ the attempts.
 """
 QUEUED_REQUESTS_MAX = 32
 """The most requests for receipts that a member queues for one seller."""
+_OUTPUTS_MAX = 4_096
 
 
 def list_output_files(output: bytes) -> set[FileRef]:
@@ -57,6 +59,9 @@ class Deliveries:
         self._place = place
         self._files = place.services[Files]
         self._requests: dict[bytes, deque[bytes]] = {}
+        self.taken_files: dict[bytes, list[bytes]] = {}
+        """For the latest outputs with a receipt of this member: the roots of their files that
+        have recipients, and so would not go to whoever reads the output."""
         self._nursery: trio.Nursery | None = None
         place.receipts.on_delivery = self._queue_request
 
@@ -85,7 +90,10 @@ class Deliveries:
             while self._requests[peer]:
                 output = self._requests[peer].popleft()
                 with suppress(BlobAbsent):
-                    if all(map(self._holds, await self._read(output))):
+                    if all(map(self._holds, files := await self._read(output))):
+                        book = self._files.transfers.book
+                        taken = [x.root for x in files if book.is_anothers(x.root, b"")]
+                        put_newest(self.taken_files, output, taken, _OUTPUTS_MAX)
                         self._place.receipts.send_receipt(
                             peer, (output, compute_digest_with_files(output))
                         )

@@ -23,6 +23,7 @@ from node.consensus.listeners import Woken
 from node.place import NodeContext, Place
 from node.replication.file_store import FOLDER, Draft, FileStore, digest_file, read_pieces
 from node.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUnavailable
+from node.replication.recipients import RecipientBook
 from node.replication.seals import MakeHead
 from node.service_set import Sample
 from protocols.bounded import put_newest
@@ -56,8 +57,9 @@ class Files:
         quota = node.config.storage.file_store_bytes_max
         is_member = self._is_member
         self.store = FileStore(node.home.path / FOLDER, quota, me, is_member, self.list_needed)
+        book, swaps = node.services[RecipientBook], node.config.network.swap_chunks
         self.transfers = FileTransfers(
-            self.store, node.transport, partial(is_member, me), node.config.network.swap_chunks
+            self.store, node.transport, partial(is_member, me), book, swaps
         )
         self.transfers.on_co_seller = self._dial
         self.used_by_task: dict[bytes, set[FileRef]] = {}
@@ -139,6 +141,8 @@ class Files:
                     _copy, draft, source, status.st_size, make_head
                 )
                 self.store.adopt(name, file)
+        if sponsor != self._node.key.public:  # the buyer of the run that has returned it
+            self.transfers.book.add([(file.root, sponsor)])
         return file
 
     async def open_sealed(self, file: FileRef, key: bytes, task: bytes) -> Path:

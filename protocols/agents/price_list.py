@@ -13,7 +13,9 @@ from crdt.directory import Place
 from crdt.items import CAPABILITIES_MAX
 from identity import schema
 from identity.schema import Amount, Digest
-from protocols.agents.strategies import Cost, Costs
+from protocols.agents.strategies import KIB, MIB, Cost, Costs
+from protocols.calls.rates import MICRO, RATE_MAX, Rates
+from protocols.genesis import PPM
 
 PRICES = Place("econode", "prices")
 """The namespace and the key of the list."""
@@ -49,3 +51,15 @@ def decode_prices(data: bytes) -> Costs:
         )
         for price in schema.decode(data, _PriceList, size_max=LIST_BYTES_MAX).prices
     }
+
+
+def make_rates(cost: Cost) -> Rates:
+    """Convert a task's price into rates for calls. The rate per byte is rounded up, or it could be
+    0."""
+    per_mib = cost.per_kib * (MIB // KIB) + cost.per_mib
+    per_byte = (per_mib * MICRO + MIB - 1) // MIB
+    per_call, per_input = (
+        min(rate + rate * cost.margin_ppm // PPM, RATE_MAX)
+        for rate in (cost.base * MICRO, per_byte)
+    )
+    return Rates(per_call, per_input, 0)

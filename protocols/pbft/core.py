@@ -102,7 +102,7 @@ class Core:
         self.checkpoints = Checkpoints(self, checkpoint_batches, snapshot_checkpoints)
         self.heads = Heads(self)
         self.check = check
-        self.screen: Screen = lambda _request, _peer: True
+        self.screens: list[Screen] = []
         self.slots: dict[int, Slot] = {}
         self.durable = application.get_position()
         self.next_position = self.durable + 1
@@ -129,6 +129,9 @@ class Core:
         context = Context(self.committee.network, self.committee.id, self.committee.epoch, kind)
         return envelope.sign(self.key, context, schema.encode(payload))
 
+    def _passes_screens(self, request: Request, peer: bytes) -> bool:
+        return all(screen(request, peer) for screen in self.screens)
+
     # --- inputs -------------------------------------------------------------------------------
 
     def on_requests(
@@ -139,7 +142,7 @@ class Core:
         step = Step()
         for request in requests:
             is_valid = self.application.admit(request.signer, request.operation) is None
-            if is_valid and self.screen(request, peer or self.me):
+            if is_valid and self._passes_screens(request, peer or self.me):
                 self.pool.add(request, now_ms)
         self.propose(now_ms, step)
         self.suspicion.on_waiting(now_ms, step)
@@ -168,7 +171,7 @@ class Core:
             raise InvalidSchema("the proposal's digest is not its batch's")
         if expected is None:
             unseen = (request for request in requests if self.pool.get(request.digest) is None)
-            if not all(self.screen(request, statement.signer) for request in unseen):
+            if not all(self._passes_screens(request, statement.signer) for request in unseen):
                 return step  # no blame: the primary may not know this node's filter
             try:
                 self.clock.check(hop, message.seq, self.checkpoints.window, self.check)

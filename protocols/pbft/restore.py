@@ -29,7 +29,7 @@ def make_core(former: Core, committee: Committee) -> Core:
         snapshot_checkpoints=former.checkpoints.snapshot_checkpoints,
     )
     core.memory.follow(former.memory)
-    core.screen = former.screen
+    core.screens = former.screens
     core.pool = former.pool
     core.clock.own = former.clock.own
     core.pool.begin_view()

@@ -50,7 +50,7 @@ def run_checked(job: OpenJob, placer: Placer, packer: Packer, own: "OwnMachine |
             from econode.exec.chains.predecessor import resolve_after  # slow to import
 
             resolve_after(job)
-        ranking = job.auction.rank(read_ties(job))
+        ranking = job.rank_bids(read_ties(job))
         winner = placer.choose(ranking.bids)
         recruiter = Recruiter(job, placer, packer, winner.program, own)
         rival = recruiter.choose([winner.peer])

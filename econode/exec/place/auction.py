@@ -9,6 +9,7 @@ from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
+from econode.exec.place.agreement import ask_for_agreement, withhold_unagreed
 from econode.exec.place.award import Demand, Offer
 from econode.pool.termination import start_thread
 from econode.problem import Problem
@@ -56,6 +57,14 @@ class Auction:
         self._prefetched = None
         return Ranking(self._options, prefetched.result() if prefetched else self._ask_bids(), ties)
 
+    def rank_or_ask(self, ties: Ties, is_owner: bool) -> "Ranking":
+        """Like `rank`, but if only bids that take a yes could win, ask the owner about the best."""
+        ranking = self.rank(ties)
+        if is_owner and (bid := ranking.find_unagreed()) and self._link.display.can_ask():
+            is_agreed = ask_for_agreement(self._link, bid, self._options, ties.known_sellers)
+            return self.rank(ties) if is_agreed else ranking
+        return ranking
+
     def _ask_bids(self) -> CommandBids:
         options = self._options
         response = self._link.call(
@@ -84,11 +93,23 @@ class Ranking:
         self._ties = ties
         cores = options.cores or response.busy_cores
         self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
-        self.bids = sorted(response.bids, key=self._rank)
+        self._stated = response.bids
+        bids = (withhold_unagreed(bid, options, ties.known_sellers) for bid in response.bids)
+        self.bids = sorted(bids, key=self._rank)
+
+    def find_unagreed(self) -> CommandBid | None:
+        """The best bid that takes a yes, if no other could run the command."""
+        if any(map(self._could_run, self.bids)):
+            return None
+        return min(filter(self._could_run, self._stated), key=self._rank, default=None)
 
     def _rank(self, bid: CommandBid) -> tuple[float, ...]:
         is_preferred = bid.peer == (self._ties.predecessors_seller or self._ties.holder)
-        return not is_preferred, not self._is_allowed(bid), *self._score(bid)
+        return not is_preferred, not self._is_allowed(bid), self._is_new(bid), *self._score(bid)
+
+    def _is_new(self, bid: CommandBid) -> bool:
+        """Whether only `--yes` or `--on` lets the seller read the project."""
+        return bid.reader != "listed" and bid.peer not in self._ties.known_sellers
 
     def _is_allowed(self, bid: CommandBid) -> bool:
         is_first_run = not self._ties.known_sellers
@@ -134,6 +155,8 @@ class Ranking:
             name = format_peer_name(rival.peer, rival.name)
             is_holder = winner.peer == self._ties.holder
             cause = "it continues from held results" if is_holder else "it has had this project"
+            if not is_holder and self._is_new(rival):
+                cause = "it may read your work"
             return f"{cause}, though {name} bids better (" + flag("--on") + " sends it there)"
         if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
             return "it has more idle cores"

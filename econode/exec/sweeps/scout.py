@@ -52,7 +52,8 @@ class Scout:
         while not self._attendance.is_over.wait(_SCOUT_SECONDS):
             bids = []
             with suppress(Problem):  # the node restarts, or the partner of --on has paused
-                bids = [bid for bid in self._job.auction.rank(Ties()).bids if not bid.obstacle]
+                ranking = self._job.auction.rank(Ties(self._job.consent.list_sellers()))
+                bids = [bid for bid in ranking.bids if not bid.obstacle]
             for bid in bids:
                 try:
                     self._use(bid)

@@ -219,7 +219,7 @@ class Sweep:
         candidates = []
         problems = []
         ties = read_ties(self.job, self.chain.find_seller() if self.chain else "")
-        for bid in self.job.auction.rank(ties).bids:
+        for bid in self.job.rank_bids(ties).bids:
             try:
                 candidates.append(placer.check(bid, self.program))
             except Problem as problem:

@@ -225,6 +225,22 @@ _AvoidOption = Annotated[
 _UnavoidOption = Annotated[
     str | None, typer.Option(metavar="PEERID", help="Take back --avoid.", parser=read_peer)
 ]
+_AllowOption = Annotated[
+    str | None,
+    typer.Option(metavar="PEERID", help="Let this seller read your work.", parser=read_peer),
+]
+_DisallowOption = Annotated[
+    str | None,
+    typer.Option(metavar="PEERID", help="Take this seller off that list.", parser=read_peer),
+]
+_AllowAllOption = Annotated[
+    bool | None,
+    typer.Option("--allow-all/--no-allow-all", help="Let all accounts of the network read it."),
+]
+_AcceptPriceOption = Annotated[
+    str | None,
+    typer.Option(metavar="PEERID", help="Agree to this seller's higher price.", parser=read_peer),
+]
 _GrantOption = Annotated[
     str | None,
     typer.Option(
@@ -284,6 +300,13 @@ def peers(
     untrust: _UntrustOption = None,
     avoid: _AvoidOption = None,
     unavoid: _UnavoidOption = None,
+    readers: Annotated[
+        bool, typer.Option("--readers", help="List who may read your work.")
+    ] = False,
+    allow: _AllowOption = None,
+    disallow: _DisallowOption = None,
+    allow_all: _AllowAllOption = None,
+    accept_price: _AcceptPriceOption = None,
     grant: _GrantOption = None,
     free: Annotated[bool, typer.Option("--free", help="Free functions and commands.")] = False,
     network: Annotated[bool, typer.Option("--network", help="The public internet.")] = False,
@@ -306,6 +329,7 @@ def peers(
     \b
     Example:
       econode peers
+      econode peers --allow PEERID
       econode peers --avoid PEERID
       econode peers --block PEERID --with-invited
       econode peers --grant PEERID --free
@@ -316,7 +340,8 @@ def peers(
     granted = [key for key, is_on in flags.items() if is_on]
     rights_options = (trust, untrust, grant, revoke, rights)
     actions = (records or forgive, mine or remove, usage, block, unblock, *rights_options)
-    if sum(map(bool, (*actions, reinstate, confirm, avoid, unavoid))) > 1:
+    agreed = (readers, allow, disallow, allow_all is not None, accept_price)
+    if sum(map(bool, (*actions, *agreed, reinstate, confirm, avoid, unavoid))) > 1:
         raise typer.BadParameter("give only one of --records, --usage, --block and the like")
     if invited and block is None:
         raise typer.BadParameter("--with-invited widens a block: add --block PEERID")
@@ -327,6 +352,8 @@ def peers(
     if any(rights_options):
         keys = ["trusted"] if trust or untrust else granted
         _change_rights(trust or grant, untrust or revoke, keys, read or [], home, json)
+    elif any(agreed):
+        _change_agreements(allow, disallow, allow_all, accept_price, home, json)
     elif avoid is not None:
         avoid_list.avoid_seller(avoid, home, json)
     elif unavoid is not None:
@@ -348,6 +375,24 @@ def peers(
         _show_records(forgive, home, json)
     else:
         _show_peers(home, json)
+
+
+def _change_agreements(
+    allow: str | None,
+    disallow: str | None,
+    allow_all: bool | None,
+    accept_price: str | None,
+    home: Path | None,
+    json: bool,
+) -> None:
+    from node.commands.peers import agreements
+
+    if accept_price is not None:
+        agreements.accept_price(accept_price, home, json)
+    elif allow or disallow or allow_all is not None:
+        agreements.change_readers(allow or disallow or "*", bool(allow or allow_all), home, json)
+    else:
+        agreements.show_readers(home, json)
 
 
 def _change_rights(

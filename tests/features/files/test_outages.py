@@ -8,6 +8,7 @@ from identity import schema
 from node.replication import file_transfers
 from node.replication.file_store import FileStore
 from node.replication.file_transfers import FileTransfers, FileUnavailable
+from node.replication.recipients import RecipientBook
 from protocols.files.messages import FileAsk, FileChunk, FileHave, decode_file_message
 from tests.features.files.test_fetching import CHUNKS, FILE, TREE
 
@@ -66,7 +67,7 @@ async def holder(tmp_path, nursery, monkeypatch, autojump_clock):
     monkeypatch.setattr(trio.to_thread, "run_sync", run_here)
     monkeypatch.setattr(file_transfers, "read_timer_ms", read_timer_ms)
     store = FileStore(tmp_path / "files", 1 << 30, PEER, lambda _: False, dict)
-    transfers = found.transfers = FileTransfers(store, found, lambda: False)
+    transfers = found.transfers = FileTransfers(store, found, lambda: False, RecipientBook())
     found.fetch = lambda away_s: transfers.fetch(FILE, [PEER], PEER, away_s=away_s)
     nursery.start_soon(transfers.run)
     await wait_all_tasks_blocked()

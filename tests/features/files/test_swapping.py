@@ -12,6 +12,7 @@ from identity import schema
 from node.replication import file_transfers
 from node.replication.file_store import Draft, FileStore
 from node.replication.file_transfers import FileTransfers
+from node.replication.recipients import RecipientBook
 from protocols.files.messages import FileChunk, FileHave, SwapGroup, decode_file_message
 from protocols.files.tree import CHUNK_BYTES
 from tests.features.calls.world import pass_time
@@ -33,7 +34,7 @@ class Host:
         self.tamper = lambda message: message
         self.heard = set()
         self.store = FileStore(folder / key.hex(), 1 << 30, key, lambda _: True, dict)
-        self.transfers = FileTransfers(self.store, self, lambda: False)
+        self.transfers = FileTransfers(self.store, self, lambda: False, RecipientBook())
         self.queue, self._queued = trio.open_memory_channel(inf)
 
     def open_side(self, _feature, _size, on_frame, _on_away):

@@ -104,7 +104,7 @@ async def test_a_second_member_cannot_seat_its_own_machine(tmp_path):
         assert await ask(bob) is None
         await group.level()
         await until(lambda: cy.node.transport.is_member(bob.key.public), "Cy knows Bob")
-        bob.place.seat.core.screen = lambda *_: True
+        bob.place.seat.core.screens.clear()
         view = ann.place.seat.core.view
         await cy.place.account.submit(JoinCommittee(10_000, SUPPORTED))
         await until(lambda: ann.place.seat.core.view >= view + 2, "each has been the primary")

@@ -43,6 +43,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import Sample
+from node.services.readers import Readers
 from protocols.calls import messages, routing
 from protocols.calls.rates import MICRO, compute_max_price
 from protocols.calls.routing import SellerRecord
@@ -175,6 +176,7 @@ class Buyer:
         elif main.light and trio.current_time() > self._offers_fetched_at + FRESH_SECONDS:
             self._offers_fetched_at = trio.current_time()
             self.deals.require_nursery().start_soon(fetch_offers)
+        await self._node.services[Readers].catch_up()
 
     # --- one call -----------------------------------------------------------------------------
 

@@ -40,6 +40,8 @@ class Order:
     choose: Callable[
         [Sequence[tuple[SellerRecord, int]], int, bytes | None], SellerRecord | None
     ] = routing.choose
+    work: str = ""
+    """The kind of work whose agreed price holds; empty if the caller has checked that."""
     seller: bytes | None = None
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None

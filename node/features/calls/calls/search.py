@@ -26,6 +26,7 @@ from node.grants.purse import Asker
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.agreed_prices import AgreedPrices, price_call, suggest_accepting
 from node.services.avoided import AVOIDED, suggest_unavoiding
 from protocols.bounded import put_newest
 from protocols.calls import routing
@@ -158,6 +159,7 @@ class SellerFinder:
         self._prepayments = prepayments
         self._collector = collector
         self._spending = spending
+        self._prices = node.services[AgreedPrices]
         self._listeners = node.services.list_of(AwardListener)
         self._conversations: dict[bytes, bytes] = {}
         """The seller that last answered in each conversation."""
@@ -220,6 +222,8 @@ class SellerFinder:
         needs_cover = not (deal.tab.credit or self._is_free(record))
         if self._deals.nursery and needs_cover and self._wire.can_reach(record.seller):
             self._prepayments.cover(deal.tab, price_max, self._deals.nursery)
+        if search.order.work and record.rates:
+            self._prices.note_purchase(record.seller, search.order.work, price_call(record.rates))
         for listener in self._listeners:
             listener.note_award(search, record, priced, record.seller == previous_seller)
         return deal, record, price_max
@@ -238,7 +242,7 @@ class SellerFinder:
                 continue
             initial_pause_ms = search.initial_pauses_ms.setdefault(seller, record.paused_until_ms)
             has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
-            if objection := order.judge(seller, record.rates):
+            if objection := order.judge(seller, record.rates) or self._judge_price(order, record):
                 record.note = objection
             elif search.tries[seller] < TRIES_PER_SELLER and not has_failed:
                 eligible.append((record, order.choose_rates(record.rates)))
@@ -261,6 +265,12 @@ class SellerFinder:
                 search.asker, min(price_max for _, price_max in priced)
             )
         return affordable
+
+    def _judge_price(self, order: Order, record: SellerRecord) -> str:
+        assert record.rates is not None
+        seller, price = record.seller, price_call(record.rates)
+        objection = order.work and self._prices.find_objection(seller, order.work, price)
+        return objection and f"{objection}, and {suggest_accepting(seller)}"
 
     def _is_free(self, record: SellerRecord) -> bool:
         """Whether the seller is one of the owner's machines, and needs no tab for these calls."""

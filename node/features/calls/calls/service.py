@@ -19,13 +19,14 @@ from node.features.calls.calls.orders import Deliver, Order, Receipt
 from node.features.calls.calls.outlook import Outlook
 from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.totals import Totals
-from node.features.calls.calls.wares import make_rates, takes_calls
+from node.features.calls.calls.wares import takes_calls
 from node.features.calls.calls.wire import Wire
 from node.features.calls.listings.service import Listings
 from node.features.tasks.tasks.capability_names import Chosen
 from node.place import NodeContext
 from node.problem import Problem
-from protocols.agents.price_list import PRICES, decode_prices
+from node.services.agreed_prices import name_capability
+from protocols.agents.price_list import PRICES, decode_prices, make_rates
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.tabs import PURPOSE, Terms
@@ -57,9 +58,9 @@ class CallService:
         capability = self._resolve_capability(name)
         sellers = partial(self._list_sellers, capability)
         judge = partial(self._find_rate_refusal, capability.id)
-        return await self._buyer.call(
-            Order(capability.id, name, sellers, data, judge=judge), deliver
-        )
+        order = Order(capability.id, name, sellers, data, judge=judge)
+        order.work = name_capability(capability.name)
+        return await self._buyer.call(order, deliver)
 
     def cache_result(self, key: str, request: bytes, receipt: Receipt) -> None:
         """Cache a call's result under its idempotency `key`, for repeats. `request` is the

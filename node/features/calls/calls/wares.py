@@ -21,11 +21,10 @@ from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.work.context import Emit, RunContext
 from node.work.executor import ExecutorClosed, Failed
-from protocols.agents.strategies import KIB, MIB, Cost
+from protocols.agents.price_list import make_rates
 from protocols.calls.messages import Capacity, Failure, ModelLoad, RunBid
 from protocols.calls.metering import ByteMeter
-from protocols.calls.rates import MICRO, RATE_MAX, Rates
-from protocols.genesis import PPM
+from protocols.calls.rates import Rates
 
 _CACHE_SECONDS = 0.5
 
@@ -132,18 +131,6 @@ def takes_calls(offered: OfferedCapability) -> bool:
     environment cannot.
     """
     return not offered.files and offered.name not in (NATIVE, ACCEPTED_CAPABILITY)
-
-
-def make_rates(cost: Cost) -> Rates:
-    """Convert a task's price into rates for calls. The rate per byte is rounded up, or it could be
-    0."""
-    per_mib = cost.per_kib * (MIB // KIB) + cost.per_mib
-    per_byte = (per_mib * MICRO + MIB - 1) // MIB
-    per_call, per_input = (
-        min(rate + rate * cost.margin_ppm // PPM, RATE_MAX)
-        for rate in (cost.base * MICRO, per_byte)
-    )
-    return Rates(per_call, per_input, 0)
 
 
 class ModelWare(Ware, Protocol):

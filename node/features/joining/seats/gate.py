@@ -53,7 +53,7 @@ class Gate:
         self._has_requests = trio.Event()
 
     async def load(self) -> None:
-        self._node.main.seat.core.screen = self._accepts_operation
+        self._node.main.seat.core.screens.append(self._accepts_operation)
         self._node.transport.features.announce(FEATURE)
 
     async def run(self) -> None:

@@ -34,7 +34,7 @@ KEPT_FILES = (
     *("outvoted.json", "seller-records.json", "inviters.json", "usage.json", "returns.json"),
     *("sales.json", "recent-sellers.json", "model-keys.json", "hooks.sqlite3"),
     *("machines.json", "machines.ticket", "awards.json", "score-history.json"),
-    "model-records.json",
+    *("model-records.json", "readers.json", "agreed-prices.json"),
 )
 """The features' files that stay valid. All their others belong to the former network."""
 _REPLACED_FILES = (debts.FILE, seats.FILE, contacts.FILE, "genesis.json")

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 import trio
 
+from econode.schemas.peers import UNLISTED
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls.calls.buyer import Buyer
@@ -51,6 +52,7 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import ModelNames
 from node.services.avoided import suggest_unavoiding
+from node.services.readers import Readers, suggest_allowing
 from protocols.calls.metering import (
     BODY_BYTES_MAX,
     OUTPUT_TOKENS_USUAL,
@@ -142,6 +144,10 @@ class ModelService:
                 f"the model {name!r} is unavailable: its server or seller is down, or withdrew it"
             )
             return Problem("model-unavailable", detail, remedy="try again later", status=503)
+        if unlisted := self._shelf.list_unlisted(name):
+            detail = f"no seller of the model {name[:128]!r} may read this account's prompts"
+            remedy = suggest_allowing(unlisted)
+            return Problem("model-not-found", detail, where="model", remedy=remedy, status=404)
         if avoided := self._shelf.list_avoided(name):
             detail = f"this node's owner avoids every seller of the model {name[:128]!r}"
             remedy = suggest_unavoiding(avoided)
@@ -381,6 +387,7 @@ class ModelService:
             conversation=_compute_conversation_id(meter),
             judge=partial(self._find_objection, name, choice),
             choose=choice.choose,
+            work=f"the model {name}",
             message=message,
             silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
@@ -422,6 +429,8 @@ class ModelService:
 
         if seller not in choice.sellers:
             return "its model does not fit this request, or is withdrawn"
+        if not self._node.services[Readers].allows(seller):  # the request may have waited
+            return UNLISTED
         price = max(rates.per_input, rates.per_output)
         list_others = self._shelf.list_others
         if price > self._node.config.calls.token_price_max:

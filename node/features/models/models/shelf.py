@@ -32,6 +32,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.direct_sellers import is_committee_unavailable
+from node.services.readers import Readers
 from protocols.calls.metering import compute_model_id
 from protocols.calls.model_list import (
     DETAILS,
@@ -87,7 +88,8 @@ class Shelf:
         self._is_leaving = False
         self._listings: dict[str, list[Listing]] = {}
         self._listed_at = float("-inf")
-        self._listed_without = node.avoided
+        self._readers = node.services[Readers]
+        self._listed_for = node.avoided, self._readers.changes
         self._rules = SlotRules(self._is_owner, self._wares.find_refusal, self._on_load_change)
 
     def _is_owner(self, buyer: bytes) -> bool:
@@ -242,20 +244,27 @@ class Shelf:
         me = self._node.key.public
         now_ms = read_clock_ms()
         return any(
-            _was_offered_recently(details, now_ms) and (seller == me or self._scout.allows(seller))
+            _was_offered_recently(details, now_ms) and (seller == me or self._may_ask(seller))
             for seller in self._node.logs.directory.get_authors()
             if (details := self._read_details(seller).get(name)) is not None
         )
 
+    def _may_ask(self, seller: bytes) -> bool:
+        return self._scout.allows(seller) and self._readers.allows(seller)
+
     def list_avoided(self, name: str) -> list[bytes]:
         """The sellers of a model that the owner avoids."""
-        directory = self._node.logs.directory
-        return [
-            seller
-            for seller in self._node.avoided
-            if (entry := directory.get_data(seller, *MODELS))
-            and any(model.name == name for model in _decode_models(entry.value))
-        ]
+        return [seller for seller in self._node.avoided if self._offers(seller, name)]
+
+    def list_unlisted(self, name: str) -> list[bytes]:
+        """The sellers of a model that would get prompts if they were on the list of readers."""
+        authors = filter(self._scout.allows, self._node.logs.directory.get_authors())
+        return [x for x in authors if not self._readers.allows(x) and self._offers(x, name)]
+
+    def _offers(self, seller: bytes, name: str) -> bool:
+        entry = self._node.logs.directory.get_data(seller, *MODELS)
+        names = (name, f"{name}:latest")  # as in Ollama
+        return entry is not None and any(x.name in names for x in _decode_models(entry.value))
 
     def list_unconfirmed(self, name: str) -> list[bytes]:
         """The sellers that withdrew the model lately, and may be unable to list it again.
@@ -270,7 +279,7 @@ class Shelf:
             seller
             for seller in self._node.logs.directory.get_authors()
             if (details := self._read_details(seller).get(name)) and details.withdrawn_ms
-            if _was_offered_recently(details, now_ms) and self._scout.allows(seller)
+            if _was_offered_recently(details, now_ms) and self._may_ask(seller)
         ]
 
     def _list_own(self) -> tuple[ListedModel, ...]:
@@ -283,13 +292,14 @@ class Shelf:
         # On a light node `afresh` always reads the lists again, since it has just fetched new ones.
         fresh_age_max = -1.0 if self._node.main.light else _POLL_SECONDS / 10
         age_max = fresh_age_max if afresh else 10 * _POLL_SECONDS
-        if age > age_max or self._listed_without != self._node.avoided:
-            self._listed_without = self._node.avoided
+        decisions = self._node.avoided, self._readers.changes
+        if age > age_max or self._listed_for != decisions:
+            self._listed_for = decisions
             directory = self._node.logs.directory
             self._listings = {}
             for seller in directory.get_authors():
                 models_entry = directory.get_data(seller, *MODELS)
-                if models_entry is not None and self._scout.allows(seller):
+                if models_entry is not None and self._may_ask(seller):
                     details = self._read_details(seller)
                     traits_entry = directory.get_data(seller, *TRAITS)
                     traits = {} if traits_entry is None else _decode_traits(traits_entry.value)

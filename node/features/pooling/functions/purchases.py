@@ -38,6 +38,7 @@ from node.grants.purse import ASKER
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.agreed_prices import FUNCTIONS, AgreedPrices, price_time
 from node.services.files import Files
 from node.services.trading import describe_trading
 from protocols.calls.allowance import Fund, fit_allowance
@@ -141,6 +142,7 @@ class Purchases:
             }:
                 pins.enter_context(self._files.store.pin(FileRef(root, size)))
                 self._files.transfers.recipients.add(FileRef(root, size), purchase.seller)
+                self._files.transfers.book.add([(root, purchase.seller)])
             pieces = await self._resume(purchase) or await self._begin(purchase, job)
         with suppress(InvalidPack):  # an invalid result is left to the program to handle
             statuses = read_statuses(pieces[0], len(items) or 1)
@@ -178,6 +180,8 @@ class Purchases:
             reason = obstacle if purchase.data else "it no longer has this run"
             detail = f"seller {compute_peer_id(purchase.seller)}: {reason}"
             raise Problem("seller-failed", detail, status=502)
+        if purchase.market is None:
+            self._check_price(purchase.seller, rates, job)
         head = read_head(purchase.data)
         needs = Needs(head.memory_bytes, head.cores)
         slots, all_slots = self._count_slots(market, record, needs)
@@ -222,6 +226,13 @@ class Purchases:
         is_queued = record.quote is not None and record.quote.queues
         with self._reserve_credits(claim, 0 if is_queued else allowance_ms, held_ms):
             return (await self._buyer.call(order)).pieces
+
+    def _check_price(self, seller: bytes, rates: Rates, job: Job) -> None:
+        agreed = self._node.services[AgreedPrices]
+        price = price_time(rates.per_output, rates.per_input)
+        if job.record.order.budget is None:
+            agreed.check(seller, FUNCTIONS, price)
+        agreed.note_purchase(seller, FUNCTIONS, price)
 
     def _object_to_rates(
         self, purchase: Purchase, rates: Rates, seller: bytes, quoted: Rates

@@ -17,6 +17,7 @@ from crdt.facts.resources import Needs
 from crdt.reputation import PPM
 from econode.exec.place import award
 from econode.runtime.function_call import CAPABILITY
+from econode.schemas.peers import UNLISTED
 from identity.keys import compute_peer_id
 from node.features.calls.calls.buyer import Buyer
 from node.features.calls.calls.market import ABOVE_POSTED, FRESH_SECONDS, UNREACHED, Market
@@ -33,6 +34,7 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.needs import read_needs
 from node.schemas.peer_ids import read_peer_id
+from node.services.readers import Readers
 from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
@@ -85,6 +87,7 @@ class Sellers:
         self._records = node.services[SellerRecords]
         self._listings = node.services[Listings]
         self._ratings = node.services[Ratings]
+        self._readers = node.services[Readers]
         self._rates_max: dict[bytes, int] = {}
         """By the id of a version of `native`: the highest acceptable price of a millisecond."""
 
@@ -104,7 +107,9 @@ class Sellers:
 
     def _rank_by_price_and_set_cap(self, native: bytes) -> Sequence[bytes]:
         prices = self._listings.list_prices_per_second(native)
-        second_prices = {key: price for key, price in prices.items() if price}
+        second_prices = {
+            x: price for x, price in prices.items() if price and self._readers.allows(x)
+        }
         state = self._node.main.chain.state
         # Sellers that have stopped keep their listings, but must not set the usual price.
         active_prices = [
@@ -121,6 +126,8 @@ class Sellers:
 
     def judge(self, native: bytes, seller: bytes, rates: Rates) -> str:
         """Why a seller's quote is not acceptable; empty if it is."""
+        if not self._readers.allows(seller):
+            return UNLISTED
         posted = self._calls.read_rates(seller, native)
         if rates.per_call or (posted is not None and rates.per_input > posted.per_input):
             return ABOVE_POSTED
@@ -183,7 +190,7 @@ class Sellers:
         self._buyer.scout.update_scores(market)
         prices = self._listings.list_prices_per_second(native)
         suitable = [seller for seller in prices if self._meets_needs(seller, needs or None)]
-        suitable = [seller for seller in suitable if seller not in self._node.avoided]
+        suitable = [x for x in suitable if x not in self._node.avoided and self._readers.allows(x)]
         suitable.sort(key=lambda key: key not in market.invited)
         sellers = {
             key: self._describe_seller(native, market, key, prices[key], needs or None, is_trading)

@@ -41,7 +41,7 @@ from econode.selling.calling import RunFailed, make_output_failure
 from identity.errors import EconodeError
 from node.agents.offers import Offers
 from node.features.calls.calls.sold_upkeep import UNFOLLOWED_SECONDS_MAX
-from node.features.calls.calls.wares import CallFailed, TimedWares, Ware, Work, make_rates
+from node.features.calls.calls.wares import CallFailed, TimedWares, Ware, Work
 from node.features.pooling.functions.turns import Turns
 from node.machine.clock import read_elapsed_ms
 from node.machine.turn import OVERRUN, Turn
@@ -51,6 +51,7 @@ from node.services.files import Files
 from node.work.context import NO_FILE, RunContext
 from node.work.executor import ExecutorClosed, Failed
 from node.work.items import FAILURES_MAX, RunResult
+from protocols.agents.price_list import make_rates
 from protocols.calls.rates import RATE_MAX, Rates
 from protocols.calls.timed import TimeMeter, compute_functions_id
 from protocols.genesis import PPM

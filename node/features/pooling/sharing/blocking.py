@@ -43,7 +43,8 @@ class Blocking(InviterBook):
     def __init__(self, node: NodeContext) -> None:
         self._node = node
         self._path = node.home.path / FILE
-        self._payers: dict[bytes, bytes | None] = {}
+        self.payers: dict[bytes, bytes | None] = {}
+        """Each account's first payer, in the order in which the accounts have appeared."""
         self._blocked = frozenset[bytes]()
         self._blocked_with_invited = frozenset[bytes]()
         self._lock = trio.Lock()
@@ -51,16 +52,16 @@ class Blocking(InviterBook):
         self.configure(node.config.sharing)
 
     def count_accounts(self) -> int:
-        return len(self._payers)
+        return len(self.payers)
 
     def is_new_key(self, account: bytes, payer: bytes, known: int) -> bool:
         """Whether an account came after the first `known` ones, by payments that go back to
         `payer` through such accounts. One whose inviter is not looked up yet counts."""
-        newer = dict(islice(self._payers.items(), known, None))
+        newer = dict(islice(self.payers.items(), known, None))
         ancestor: bytes | None = account
         for _ in range(CHAIN_MAX):
             if ancestor is None or ancestor not in newer:
-                return ancestor is not None and ancestor not in self._payers
+                return ancestor is not None and ancestor not in self.payers
             if (ancestor := newer[ancestor]) == payer:
                 break
         return True
@@ -76,7 +77,7 @@ class Blocking(InviterBook):
 
     def _list_chain(self, account: bytes) -> list[bytes]:
         chain = [account]
-        while (payer := self._payers.get(chain[-1])) and payer not in chain:
+        while (payer := self.payers.get(chain[-1])) and payer not in chain:
             chain.append(payer)
         return chain
 
@@ -101,17 +102,17 @@ class Blocking(InviterBook):
                 return False
             if ancestor in self._blocked_with_invited:
                 break
-            if ancestor not in self._payers:
+            if ancestor not in self.payers:
                 is_traced_soon = self._node.main.chain.state.stake.has(ancestor)
-                return is_traced_soon and len(self._payers) < ACCOUNTS_MAX
-            ancestor = self._payers[ancestor]
+                return is_traced_soon and len(self.payers) < ACCOUNTS_MAX
+            ancestor = self.payers[ancestor]
         return True
 
     async def load(self) -> None:
-        self._payers = dict.fromkeys(self._node.genesis.get_member_keys())
+        self.payers = dict.fromkeys(self._node.genesis.get_member_keys())
         try:
             stored = read_json(self._path, _File, FILE_BYTES_MAX, _LOSS)
-            self._payers |= stored.payers if stored else ()
+            self.payers |= stored.payers if stored else ()
         except Problem as problem:
             self._warning = f"{problem.detail}; it will be written again, but {_LOSS}"
 
@@ -120,11 +121,9 @@ class Blocking(InviterBook):
         if not (cut.is_main and cut.is_exact):
             return  # an earlier state lacks accounts whose inviters could not be traced again
         async with self._lock:
-            for account in [
-                key for key in self._payers if not cut.place.chain.state.stake.has(key)
-            ]:
-                del self._payers[account]
-            await trio.to_thread.run_sync(write_json, self._path, _File([*self._payers.items()]))
+            for account in [key for key in self.payers if not cut.place.chain.state.stake.has(key)]:
+                del self.payers[account]
+            await trio.to_thread.run_sync(write_json, self._path, _File([*self.payers.items()]))
 
     async def run(self) -> None:
         traced_count = 0
@@ -139,7 +138,7 @@ class Blocking(InviterBook):
         yet. Returns whether there were any such accounts.
         """
         node = self._node
-        payers = self._payers
+        payers = self.payers
         async with self._lock:
             unknown = (key for key in node.main.chain.state.stake.accounts() if key not in payers)
             capacity = max(0, ACCOUNTS_MAX - len(payers))
@@ -163,6 +162,6 @@ class Blocking(InviterBook):
             return True
 
     def list_warnings(self) -> list[str]:
-        if self._blocked_with_invited and len(self._payers) >= ACCOUNTS_MAX:
+        if self._blocked_with_invited and len(self.payers) >= ACCOUNTS_MAX:
             return [f"blocks reach the invited only among the first {ACCOUNTS_MAX} accounts"]
         return [self._warning] if self._warning else []

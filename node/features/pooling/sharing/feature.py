@@ -5,12 +5,13 @@ machine: pauses, hours, limits and blocked accounts.
 from node.feature import Feature
 from node.features.pooling.sharing import blocking
 from node.features.pooling.sharing.handlers import SharingHandlers
+from node.features.pooling.sharing.introductions import Introductions
 from node.features.pooling.sharing.service import Sharing
 from node.home.folder import UNCONFIRMED_FILE
 
 FEATURE = Feature(
     handlers=SharingHandlers,
-    per_node=(blocking.Blocking, Sharing),
+    per_node=(blocking.Blocking, Introductions, Sharing),
     files={blocking.FILE: blocking.FILE_BYTES_MAX, UNCONFIRMED_FILE: 1 << 10},
     on_cut={blocking.FILE: blocking.Blocking, UNCONFIRMED_FILE: "waits for the owner"},
     works_light=True,

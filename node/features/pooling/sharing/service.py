@@ -8,6 +8,7 @@ from datetime import datetime
 import trio
 from msgspec.structs import replace
 
+from econode.schemas.peers import Reason
 from identity.keys import parse_peer_id
 from node.agents.lone_seller import add_accepted_native
 from node.agents.offers import Offers
@@ -30,6 +31,7 @@ from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import SharingState
 from node.services.avoided import AvoidanceListener
+from node.services.readers import Readers
 from node.work.guests import Visit
 from node.work.limits import count_workers
 
@@ -215,6 +217,12 @@ class Sharing(RosterListener):
         if removed := offers.own_machines - node.own_machines:
             self._guests.hand_back(_ENDED, lambda visit: visit.context.buyer in removed)
         offers.own_machines = node.own_machines
+        named: dict[bytes, Reason] = {
+            **dict.fromkeys(map(parse_peer_id, node.config.calls.sellers), "seller"),
+            **dict.fromkeys(map(parse_peer_id, sharing.trusted), "trusted"),
+            **dict.fromkeys(node.own_machines, "own"),
+        }
+        node.services[Readers].follow_settings(named, barred=node.lost_machines)
         if node.avoided:
             for listener in node.services.list_of(AvoidanceListener):
                 listener.leave_avoided()

@@ -5,13 +5,16 @@ that tasks use as inputs and results.
 from node.feature import Feature, Metric
 from node.features.tasks.files.handlers import FileHandlers
 from node.features.tasks.files.service import FileService
+from node.replication.recipients import open_book
 from node.services.deliveries import Deliveries
 from node.services.files import FileReplicator, Files
+from node.services.task_privacy import TaskParties, TaskRecorder
 
 FEATURE = Feature(
     handlers=FileHandlers,
-    per_node=(Files, FileService),
-    per_committee=(FileReplicator, Deliveries),
+    stores=(lambda home: open_book(home.path),),
+    per_node=(Files, FileService, TaskParties),
+    per_committee=(FileReplicator, Deliveries, TaskRecorder),
     metrics=(
         Metric("econode_file_store_bytes", "gauge", (), "Bytes of the files that tasks name."),
         Metric("econode_file_received_bytes_total", "counter", (), "Bytes of files from peers."),

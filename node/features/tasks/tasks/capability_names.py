@@ -53,6 +53,7 @@ class Chosen:
     tolerance: float | None = None
     """The relative tolerance within which its results are compared, if it declares one."""
     takes_files: bool = False
+    name: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,9 +96,8 @@ def choose_capability(
             "name another by its id: `econode market prices --json`"
         )
     tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
-    return Chosen(
-        item.id, item.verification, note, item.answers or None, tolerance, bool(item.files)
-    )
+    form = item.answers or None
+    return Chosen(item.id, item.verification, note, form, tolerance, bool(item.files), item.name)
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:

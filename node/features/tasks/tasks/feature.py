@@ -3,6 +3,7 @@ exchange of task logs, and the background jobs that send decryption keys for inp
 results and explain failures."""
 
 from node.feature import Feature
+from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.failures import Failures
 from node.features.tasks.tasks.handlers import TaskHandlers
 from node.features.tasks.tasks.hurrier import Hurrier
@@ -20,6 +21,7 @@ FEATURE = Feature(
     per_node=(RunReports, lambda node: node.services[RunReports].links, make_lookup),
     per_committee=(
         KeyGiver,
+        TaskAgreements,
         Teller,
         RunTimes,
         Hurrier,

@@ -13,6 +13,7 @@ from node.features.tasks.tasks import schemas
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.specs import choose_for, make_checked_terms
 from node.place import Place
+from node.services.readers import Readers
 from protocols.agents.quotes import RequestedTerms
 from protocols.agents.task_plan import make_demand, plan_tasks
 
@@ -27,6 +28,7 @@ class TaskPlanner:
         """Estimate the cost and the auction of the tasks as of now. Problems: unknown-capability,
         too-dear, and those of `check_fit`."""
         place = self._place
+        await place.services[Readers].catch_up()
         verification = request.options.get_verification()
         capability = choose_for(place, request.capability, verification)
         terms = make_checked_terms(place, capability, request.options)

@@ -114,7 +114,7 @@ class TaskService:
         if job is not None:
             batch = pin_versions(self._place, job, batch, names)
         notes = list_notes(self._place, batch)
-        specs = await make_specs(self._place, batch)
+        specs = await make_specs(self._place, batch, job.record.order.budget if job else None)
         if batch.reserve_max is not None:
             specs = take_reservable(self._place, specs, batch, batch.reserve_max)
         if not once.is_repeated():
@@ -305,6 +305,7 @@ class TaskService:
         no-result."""
         row = await self._find_task(prefix)
         check_number(row, 0)
+        self._check_party(row)
         if row.output is None:
             raise explain_no_result(await self.task(row.task.hex()))
         reasons = await self._items.list_rejections(row)
@@ -326,7 +327,16 @@ class TaskService:
             raise explain_no_result(await self.task(prefix))
         return output
 
+    def _check_party(self, row: TaskRow) -> None:
+        """A member stores the results of others, and does not show them."""
+        verifiers = (row.verifiers[i : i + 32] for i in range(0, len(row.verifiers), 32))
+        if self._node.key.public not in (row.requester, row.winner, *verifiers):
+            detail = "a task's result goes only to its buyer, and to those who ran or checked it"
+            remedy = f"ask its buyer, {compute_peer_id(row.requester)}, for a copy"
+            raise Problem("not-a-party", detail, remedy=remedy, status=403)
+
     async def _get_output(self, row: TaskRow, number: int | None) -> bytes | None:
+        self._check_party(row)
         if number is not None:
             return await self._items.get_output(row, number)
         return None if row.output is None else await self._fetch_output(row)

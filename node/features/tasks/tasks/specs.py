@@ -8,6 +8,7 @@ refusal costs a fee.
 """
 
 from collections.abc import Sequence
+from functools import partial
 
 import msgspec
 
@@ -22,6 +23,7 @@ from node.features.ledger.crossings.schemas import FundingRequest
 from node.features.tasks.files.service import add_files_to_terms, truncate_to_file_limit
 from node.features.tasks.forecasts.outvoted import Outvoted
 from node.features.tasks.forecasts.service import Forecasts
+from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.capability_names import Chosen, choose_capability
 from node.place import Place
 from node.problem import Problem, not_found
@@ -30,6 +32,7 @@ from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.avoided import exclude_avoided
 from node.services.orders import require_rules
+from node.services.readers import Readers
 from protocols.agents import meters
 from protocols.agents.quotes import RequestedTerms, Supply, quote_pack
 from protocols.agents.task_plan import list_capable_sellers
@@ -40,23 +43,28 @@ from protocols.economy.tasks.packs import is_packable
 from protocols.named_rules import SINCE
 
 
-async def make_specs(place: Place, wanted: TaskBatch | FundingRequest) -> list[TaskSpec]:
+async def make_specs(
+    place: Place, wanted: TaskBatch | FundingRequest, job_budget: int | None = None
+) -> list[TaskSpec]:
     """Build the task specifications for the committee of `place`, choosing the terms that the
-    request omits.
+    request omits. A budget, of the tasks or their job, stands for a yes to any price.
 
     Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`.
     """
+    agreements = place.services[TaskAgreements]
+    await place.services[Readers].catch_up()
     resolved = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
-        terms = _add_tolerance(wanted.options, chosen).make_terms(chosen.verification)
-        terms = exclude_avoided(place, chosen.id, terms)
-        terms = place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
-        supply = await gather_supply(
-            place, chosen.id, chosen.verification, terms, only_to_quote=True
-        )
+        terms = make_checked_terms(place, chosen, wanted.options)
+        gather = partial(gather_supply, place, chosen.id, chosen.verification, only_to_quote=True)
+        supply = await gather(terms)
         check_fit(place, chosen.id, terms)
-        resolved[name] = chosen, supply
+        if wanted.budget is None and job_budget is None:
+            narrower = agreements.exclude_dear(chosen, terms, supply)
+            terms, supply = narrower, supply if narrower is terms else await gather(narrower)
+        agreements.note_order(chosen, supply)
+        resolved[name] = chosen, supply, terms
     is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
     specs: list[TaskSpec] = []
     for task in wanted.tasks:
@@ -75,13 +83,13 @@ async def _make_spec(
     request: TaskBatch | FundingRequest,
     chosen: Chosen,
     supply: Supply,
+    terms: TaskTerms,
 ) -> TaskSpec:
     digest = bytes.fromhex(task.input)
     store = place.node.blobs.store.store
     if not store.has(digest):
         raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
     size = store.size(digest)
-    terms = make_checked_terms(place, chosen, request.options)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
@@ -136,6 +144,7 @@ def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> Ta
     _check_verification_terms(options.make_terms(chosen.verification))
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
     terms = exclude_avoided(place, chosen.id, terms)
+    terms = place.services[TaskAgreements].exclude_unlisted(chosen, terms)
     return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
 
 

@@ -2,7 +2,7 @@
 
 import re
 from statistics import median_low
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import trio
 from msgspec.structs import replace
@@ -28,7 +28,9 @@ from node.machine.beat import read_trio_ms
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
+from node.services.agreed_prices import COMMANDS, AgreedPrices, price_time
 from node.services.avoided import AVOIDED, suggest_unavoiding
+from node.services.readers import Readers
 from protocols.bounded import put_newest
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
@@ -61,6 +63,7 @@ class Bids:
         self._node = node
         self._buyer = node.services[Buyer]
         self._wire = node.services[Wire]
+        self._prices = node.services[AgreedPrices]
         self._only_seller: bytes | None = None
         self._latest: dict[str, CommandBids] = {}
         """By the name of a job: the bids that were collected last for it."""
@@ -82,11 +85,13 @@ class Bids:
 
     def _list_sellers(self) -> list[bytes]:
         prices = self._read_prices()
+        readers = self._node.services[Readers]
         return sorted(
             prices,
             key=lambda seller: (
                 seller != self._only_seller,
                 not self._wire.can_reach(seller),
+                not readers.allows(seller),
                 prices[seller],
             ),
         )
@@ -263,7 +268,15 @@ class Bids:
             reputation=record.score_ppm / PPM,
             loss=record.loss_ppm / PPM,
             bytes_per_s=self._node.transport.estimate_speed(record.seller),
+            reader=self._classify_reader(record.seller),
+            too_dear=self._prices.find_objection(record.seller, COMMANDS, price_time(rate)),
         )
+
+    def _classify_reader(self, seller: bytes) -> Literal["listed", "unlisted", "removed"]:
+        readers = self._node.services[Readers]
+        if readers.allows(seller):
+            return "listed"
+        return "removed" if readers.is_removed(seller) else "unlisted"
 
     def read_machine(self, seller: bytes) -> str:
         """The architecture in the version of a seller's offer, such as `3.12-x86_64-3`."""

@@ -161,6 +161,8 @@ class Mover:
             spare = standby.spares.get(peer)
             if spare is None or find_obstacle(bid, spare.cores, spare.memory_bytes):
                 continue
+            if bid.reader == "removed" or (bid.too_dear and job.record.order.budget is None):
+                continue
             if self._rests_until.get((standby.job, peer), -inf) > trio.current_time():
                 continue
             if move is not None:  # it has left its queue, so any seller is better than none

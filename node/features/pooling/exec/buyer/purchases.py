@@ -65,6 +65,7 @@ from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.service_set import ServiceSet
+from node.services.agreed_prices import COMMANDS, AgreedPrices, price_time
 from node.services.avoided import AVOIDED
 from protocols.calls.rates import Rates
 from protocols.runs.urgency import raise_rate
@@ -238,10 +239,16 @@ class CommandPurchases:
             obstacle = fresh_bids[0].obstacle if fresh_bids else UNREACHED
             if obstacle:
                 raise Problem("seller-failed", obstacle, status=502)
+        posted = records[purchase.seller].rates
+        price = price_time(posted.per_output if order.rate is None and posted else order.rate or 0)
+        agreed = self._node.services[AgreedPrices]
+        if job.record.order.budget is None:
+            agreed.check(purchase.seller, COMMANDS, price)
         if order.rate is not None:
             if order.rate > bids.compute_rate_max():
                 raise Problem("too-dear", "the order's rate is far above the usual", status=403)
             purchase.rates = Rates(0, 0, raise_rate(order.rate, order.bid))
+        agreed.note_purchase(purchase.seller, COMMANDS, price)
         # Bids are on cores, and say nothing about the wait for another job.
         if order.is_whole_job and not (order.gpus != 0 or head.memory_bytes or order.follows):
             cores = 1 if order.borrows else head.cores

@@ -1,0 +1,54 @@
+"""The options of `econode peers` for who may read the owner's work, and at which prices."""
+
+from pathlib import Path
+
+from econode.schemas.peers import ReaderChange, ReaderList, Reason
+from node.commands.common import hint, open_client, render_table, show
+from node.commands.naming import name_end
+from node.features.joining.peers import routes
+
+_REASONS: dict[Reason, str] = {
+    "inviter": "it invited you",
+    "invited": "you invited it",
+    "founder": "your genesis file names it",
+    "project": "it had a project of yours before there was this list",
+    "agreed": "you agreed",
+    "own": "it is a machine of yours",
+    "trusted": "you trust it",
+    "seller": "[calls] sellers in config.toml names it",
+    "removed": "you took it off the list",
+}
+
+
+def render_readers(listing: ReaderList) -> list[str]:
+    rows = [
+        (x.peer_id, "no" if x.reason == "removed" else "yes", _REASONS[x.reason])
+        for x in listing.accounts
+    ]
+    if listing.everybody:
+        rows.append(("every other account", "yes", _REASONS["agreed"]))
+    if not rows:
+        return ["nobody may read your work yet: `econode invite` brings a partner"]
+    return render_table(("peer", "may read your work", "since"), rows)
+
+
+def show_readers(home: Path | None, as_json: bool) -> None:
+    with open_client(home) as client:
+        listing = client.call(routes.READERS)
+    show(listing, as_json, lambda: render_readers(listing))
+
+
+def change_readers(peer: str, is_allowed: bool, home: Path | None, as_json: bool) -> None:
+    """`peer` is a PeerId, or * for all accounts."""
+    with open_client(home) as client:
+        listing = client.call(routes.CHANGE_READERS, ReaderChange(peer, is_allowed))
+    show(listing, as_json, lambda: render_readers(listing))
+    if not is_allowed:
+        hint("work that it has already goes on: see `econode job list` and `job cancel`", as_json)
+
+
+def accept_price(peer: str, home: Path | None, as_json: bool) -> None:
+    with open_client(home) as client:
+        accepted = client.call(routes.ACCEPT_PRICE, peer=peer)
+    lines = [f"you agree to the new price of {name_end(peer)} for {x}" for x in accepted.work]
+    show(accepted, as_json, lambda: lines or [f"no price of {name_end(peer)} waits for your yes"])
