@@ -87,6 +87,7 @@ nav:
           - reference/model-routing.md
           - reference/model-checks.md
           - reference/sellers.md
+          - reference/privacy.md
           - reference/runs.md
           - reference/packs.md
           - reference/needs.md

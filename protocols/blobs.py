@@ -202,7 +202,7 @@ class BlobTransfers:
             return []
         actions: list[Action] = []
         for peer in sorted(fetch.offered_by):
-            if fetch.sources == {peer}:
+            if fetch.sources <= {peer}:
                 actions += [Supplied(peer, digest), Send(peer, BlobHave(digest=digest))]
             else:
                 self._lookups[peer, digest] = fetch.size

@@ -1,8 +1,6 @@
 """Responses about the owner's view of other accounts."""
 
-from typing import Annotated, Literal
-
-import msgspec
+from typing import Literal
 
 from econode.schemas.base import Answer
 
@@ -20,12 +18,6 @@ class Names(Answer, frozen=True):
     heard: dict[str, str]
 
 
-class Trusted(Answer, frozen=True):
-    """The PeerIds of the sellers that the node's owner trusts."""
-
-    peers: tuple[str, ...]
-
-
 class Reader(Answer, frozen=True):
     """An account, and the `reason` why it may read the owner's work. A `removed` one may not."""
 
@@ -41,15 +33,17 @@ class ReaderList(Answer, frozen=True):
     accounts: tuple[Reader, ...]
 
 
-class ReaderChange(Answer, frozen=True, forbid_unknown_fields=True):
-    """A request to put an account on that list, or to take it off. The `peer` `*` stands for all
-    accounts that the list does not name."""
+class RefusedPrice(Answer, frozen=True):
+    """A seller that asks more than ten times the agreed price for a kind of `work`."""
 
-    peer: Annotated[str, msgspec.Meta(max_length=64)]
-    allowed: bool
+    peer_id: str
+    work: str
 
 
-class AcceptedPrices(Answer, frozen=True):
-    """The kinds of `work` for which a seller's higher price is now agreed."""
+class Trusted(Answer, frozen=True):
+    """The PeerIds of the sellers that the node's owner trusts. Apart from those, who may read its
+    work, and the prices that wait for its yes."""
 
-    work: tuple[str, ...]
+    peers: tuple[str, ...]
+    readers: ReaderList | None = None
+    refused_prices: tuple[RefusedPrice, ...] = ()

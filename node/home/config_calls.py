@@ -29,7 +29,7 @@ class Calls(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(
             max_length=_NAMED_MAX,
             description="PeerIds of the only sellers that get calls, and so read their inputs."
-            " Empty: any seller.",
+            " Empty: any seller of a capability, and for other work those of `peers --readers`.",
         ),
     ] = ()
     avoid: Annotated[

@@ -130,8 +130,11 @@ class GuardedPubsub(Pubsub):
 
     router: GuardedGossipSub
 
-    def __init__(self, *args: Any, faults: Faults, **options: Any) -> None:
+    def __init__(
+        self, *args: Any, faults: Faults, allow: Callable[[bytes], bool], **options: Any
+    ) -> None:
         super().__init__(*args, **options)
+        self._allow = allow
         self._faults = faults
         self.peer_queues = _Queues()
         # libp2p starts its sequence numbers at int(time.time()). A node that published more than
@@ -141,6 +144,15 @@ class GuardedPubsub(Pubsub):
         self.violations = 0
         self.forward_drops = 0
         self._limits: defaultdict[ID, _Limits] = defaultdict(_Limits)
+
+    async def write_msg(self, stream: Any, rpc_msg: Any) -> bool:
+        """Send messages only to accounts. A stranger keeps its subscriptions, since it may be a
+        newcomer whose account this node has yet to see."""
+        if rpc_msg.publish:
+            key = read_public_key(stream.muxed_conn.peer_id)
+            if key is None or not self._allow(key):
+                return True
+        return await super().write_msg(stream, rpc_msg)
 
     async def _handle_new_peer(self, peer_id: ID) -> None:
         """Greet a peer, and repeat that if this node has subscribed to a topic meanwhile."""
@@ -270,10 +282,13 @@ class Gossip:
     """The node's gossip. `publish` never waits, and `messages` is the channel of received ones.
 
     `subscribe` takes a function `validate(source, data)`, which decides whether a message is
-    delivered and forwarded. If it raises, the message is refused.
+    delivered and forwarded. If it raises, the message is refused. Only the peers that `allow`
+    accepts are sent any.
     """
 
-    def __init__(self, host: Host, own_key: bytes, faults: Faults) -> None:
+    def __init__(
+        self, host: Host, own_key: bytes, faults: Faults, allow: Callable[[bytes], bool]
+    ) -> None:
         self._own_key = own_key
         self.router = GuardedGossipSub(
             [gossipsub.PROTOCOL_ID_V11],
@@ -293,6 +308,7 @@ class Gossip:
             max_subscriptions_per_peer=TOPICS_MAX,
             max_inbound_rpc_size=RPC_BYTES_MAX,
             faults=faults,
+            allow=allow,
         )
         self.publish_drops = 0
         self.delivery_drops = 0

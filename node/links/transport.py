@@ -176,7 +176,7 @@ class Transport:
             is_dialable=lambda: self.reach.was_dialled,
         )
         self.features = Features(self._host, self.protocol.removesuffix("/frames"))
-        self._gossip = Gossip(self._host, self.public_key, self.faults)
+        self._gossip = Gossip(self._host, self.public_key, self.faults, allow)
         self.gossip = self._gossip.messages
         self._nursery: trio.Nursery | None = None
         self.on_link: OnLink = lambda _peer, _is_up: None

@@ -129,17 +129,19 @@ class AgreedPrices:
             del self._entries[next(key for key in self._entries if key[0] == busiest)]
         self._save()
 
-    def accept(self, seller: bytes, work: str | None = None) -> list[str]:
-        """Agree to the refused prices of a seller, or only to that of one kind of `work`. Returns
-        the kinds. Raises Problem."""
+    def list_refused(self) -> list[tuple[bytes, str]]:
+        """The sellers and kinds of work whose prices wait for a yes."""
+        return [key for key, entry in self._entries.items() if entry.asked]
+
+    def accept(self, seller: bytes, work: str | None = None) -> None:
+        """Agree to the refused prices of a seller, or only to that of one kind of `work`. Raises
+        Problem."""
         if self._damage:
             raise self._damage
-        entries = self._entries.values()
-        refused = [x for x in entries if x.seller == seller and x.asked and work in (None, x.work)]
-        for entry in refused:
-            entry.agreed, entry.asked = entry.agreed | entry.asked, {}
-        write_json(self._path, _File(1, list(entries)))
-        return [entry.work for entry in refused]
+        for entry in self._entries.values():
+            if entry.seller == seller and work in (None, entry.work):
+                entry.agreed, entry.asked = entry.agreed | entry.asked, {}
+        write_json(self._path, _File(1, list(self._entries.values())))
 
     def _save(self) -> None:
         if self._damage:

@@ -121,6 +121,8 @@ TRIED_ELSEWHERE = {
     "node/services/orders.py:order_fact": "an operation of this node's own",
     "node/services/orders.py:tell_fact": "an operation of this node's own",
     "node/api/node_service.py:_describe": "an operation of this node's own",
+    "node/services/task_privacy.py:_list_past_rows": "features/files/test_recipients_on_nodes.py",
+    "node/services/task_privacy.py:_list_rows": "features/files/test_recipients_on_nodes.py",
     "node/services/upgrades.py:_is_about": "an operation of this node's own",
     "node/audit/proven.py:_check_about": "a proof",
     "node/grants/settler.py:_is_about": "what a token's request has cost",

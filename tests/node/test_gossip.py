@@ -232,3 +232,21 @@ async def test_a_node_that_stops_while_it_subscribes_ends_without_an_error(monke
         monkeypatch.setattr(transport._gossip.pubsub, "subscribe", finish_last)
         await transport.subscribe("news")
     assert nursery.cancel_scope.cancelled_caught
+
+
+async def test_a_stranger_hears_only_what_is_published_once_it_has_an_account():
+    stranger, partner = make(2), make(3)
+    accounts = {partner.public_key}
+    node = make(1, allow=accounts.__contains__)
+    async with running(node, stranger, partner):
+        for each in (node, stranger, partner):
+            await each.subscribe("news")
+        for each in (stranger, partner):
+            each.set_peers([address_of(node)])
+        await until(lambda: len(node._gossip.router.mesh["news"]) == 2)
+        node.publish("news", b"for accounts")
+        await collect(partner, 1)
+        await until(lambda: not node._gossip.router.mcache.msgs)
+        accounts.add(stranger.public_key)
+        node.publish("news", b"welcome")
+        assert [each.data for each in await collect(stranger, 1)] == [b"welcome"]

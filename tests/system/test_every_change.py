@@ -148,7 +148,7 @@ def write_together(w: Walk) -> None:
     w.ask("POST /v1/documents/edits", {"edit": edit}, count, name=name)
     w.ask("DELETE /v1/documents", b"", lambda: -count(), name=name)
     w.ask("PUT /v1/memory/model")
-    w.ask("PUT /v1/sharing")
+    w.ask("PUT /v1/sharing", allow=OTHER, accept_price=OTHER)
     w.ask("PUT /v1/sharing/pause", {"paused": False})
 
 

@@ -24,6 +24,10 @@ if TYPE_CHECKING:
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
+_FIRST_TERMS = (
+    "files that Git ignores go too; the partner may keep them all, and results are checked only by "
+    + flag("--check")
+)
 
 
 def _describe_size(scan: Scan) -> str:
@@ -123,6 +127,8 @@ class Question:
             self._display.print_status("  with " + line)
         if offers_system := bool(self._open_uses):
             self._describe_system("  with ")
+        if is_first:
+            self._display.print_status(_FIRST_TERMS)
         answer = self._display.ask(_choose_words(is_first, extras, offers_system))
         if is_first and answer not in (YES + _ONLY if extras or offers_system else YES):
             raise _make_refusal()

@@ -12,7 +12,7 @@ from econode.exec.describe.options import Options
 from econode.exec.display import YES
 from econode.exec.link import Link
 from econode.schemas.commands import CommandBid
-from econode.schemas.peers import UNLISTED, ReaderChange
+from econode.schemas.peers import UNLISTED
 from econode.text.peer_names import format_peer_name
 
 
@@ -38,13 +38,13 @@ def ask_for_agreement(
         display.print_status(f"{name} could run it, but {UNLISTED}")
         if display.ask("May it read your commands, functions and prompts? [y/N]") not in YES:
             return False
-        link.call(routes.CHANGE_READERS, ReaderChange(bid.peer, allowed=True))
+        link.call(routes.AGREE, allow=bid.peer)
     if bid.too_dear and options.budget is None:
         display.print_status(f"{name}: {bid.too_dear}")
         question = f"Pay {3_600 * bid.rate:,.0f} credits a core-hour from now on? [y/N]"
         if display.ask(question) not in YES:
             return False
-        link.call(routes.ACCEPT_PRICE, peer=bid.peer, work="commands")
+        link.call(routes.AGREE, accept_price=bid.peer, work="commands")
     return True
 
 

@@ -2,10 +2,11 @@
 
 from pathlib import Path
 
-from econode.schemas.peers import ReaderChange, ReaderList, Reason
+from econode.schemas.peers import ReaderList, Reason
 from node.commands.common import hint, open_client, render_table, show
 from node.commands.naming import name_end
-from node.features.joining.peers import routes
+from node.features.pooling.sharing import routes
+from node.problem import Problem
 
 _REASONS: dict[Reason, str] = {
     "inviter": "it invited you",
@@ -34,21 +35,26 @@ def render_readers(listing: ReaderList) -> list[str]:
 
 def show_readers(home: Path | None, as_json: bool) -> None:
     with open_client(home) as client:
-        listing = client.call(routes.READERS)
+        listing = client.call(routes.TRUSTED).readers
+    if listing is None:
+        detail = "the running node has an older release, which keeps no list of readers"
+        raise Problem("node-too-old", detail, remedy="restart it: econode down, then econode up")
     show(listing, as_json, lambda: render_readers(listing))
 
 
 def change_readers(peer: str, is_allowed: bool, home: Path | None, as_json: bool) -> None:
     """`peer` is a PeerId, or * for all accounts."""
     with open_client(home) as client:
-        listing = client.call(routes.CHANGE_READERS, ReaderChange(peer, is_allowed))
-    show(listing, as_json, lambda: render_readers(listing))
+        client.call(routes.RELOAD, **{"allow" if is_allowed else "disallow": peer})
+    show_readers(home, as_json)
     if not is_allowed:
         hint("work that it has already goes on: see `econode job list` and `job cancel`", as_json)
 
 
 def accept_price(peer: str, home: Path | None, as_json: bool) -> None:
     with open_client(home) as client:
-        accepted = client.call(routes.ACCEPT_PRICE, peer=peer)
-    lines = [f"you agree to the new price of {name_end(peer)} for {x}" for x in accepted.work]
-    show(accepted, as_json, lambda: lines or [f"no price of {name_end(peer)} waits for your yes"])
+        kinds = [x.work for x in client.call(routes.TRUSTED).refused_prices if x.peer_id == peer]
+        client.call(routes.RELOAD, accept_price=peer)
+    name = name_end(peer)
+    lines = [f"you agree to the new price of {name} for {kind}" for kind in kinds]
+    show({"accepted": kinds}, as_json, lambda: lines or [f"no price of {name} waits for your yes"])

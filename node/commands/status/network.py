@@ -416,11 +416,14 @@ def _change_rights(
 def _show_peers(home: Path | None, json: bool) -> None:
     import msgspec
 
+    from node.commands.peers.agreements import render_readers
     from node.commands.peers.standings import fetch_standings, render_standings
+    from node.features.pooling.sharing.routes import TRUSTED
 
     with open_client(home) as client:
         listing = client.peers()
         partners = [standing for standing in fetch_standings(client) if not standing.this_node]
+        readers = client.call(TRUSTED).readers
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")
     rows = [
         (
@@ -439,11 +442,13 @@ def _show_peers(home: Path | None, json: bool) -> None:
 
     def render() -> list[str]:
         records = [*render_standings("partner", partners), ""] if partners else []
+        records += [*render_readers(readers), ""] if readers and partners else []
         return records + (render_table(head, rows, optional) if rows else ["no peers"])
 
     document = msgspec.to_builtins(listing)
     if partners:
         document["standings"] = msgspec.to_builtins(partners)
+        document["readers"] = msgspec.to_builtins(readers)
     show(document, json, render)
 
 

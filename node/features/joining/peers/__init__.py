@@ -4,6 +4,5 @@ are offline.
 `publisher` signs this node's address record, and `exchange` passes such records between peers.
 `files` keeps them across restarts. `finder` chooses the nodes to connect to, and `dialler` dials
 them at a limited rate. `presence` tells who is running, `relays` chooses standalone relays, and
-`newcomers` dials those who have replied to an invitation. `handlers` shows and changes who may read
-the owner's work, and the agreed prices.
+`newcomers` dials those who have replied to an invitation.
 """

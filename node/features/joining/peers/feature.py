@@ -6,7 +6,6 @@ from node.feature import Feature
 from node.features.joining.peers import files
 from node.features.joining.peers.files import PeerFiles
 from node.features.joining.peers.finder import Finder
-from node.features.joining.peers.handlers import AgreementHandlers
 from node.features.joining.peers.newcomers import Newcomers
 from node.features.joining.peers.presence import Presence
 from node.features.joining.peers.publisher import Publisher
@@ -15,7 +14,6 @@ from node.home import contacts
 from node.services import agreed_prices, readers
 
 FEATURE = Feature(
-    handlers=AgreementHandlers,
     per_node=(
         *(PeerFiles, RelayChoice, Publisher, Finder, Presence, Newcomers),
         *(readers.Readers, agreed_prices.AgreedPrices),

@@ -1,0 +1,35 @@
+"""A node whose `task result` asks the members for a task's input, result and files."""
+
+from contextlib import suppress
+
+import trio
+
+from crdt.facts import TaskOpened
+from identity.errors import EconodeError
+from node.cli import main
+from node.features.tasks.tasks.service import TaskService
+from node.ledger.history import read_task_facts
+from node.services.files import Files
+
+
+async def take(self, prefix):
+    row, node, place = await self._find_task(prefix), self._node, self._place
+    holders = [*place.committee.members, *filter(None, [row.winner])]
+    ((_, opened),) = await read_task_facts(node.ledger, place.id, row.task, TaskOpened)
+
+    async def attempt(fetch, *arguments):
+        with trio.move_on_after(8), suppress(EconodeError):
+            await fetch(*arguments)
+
+    async with trio.open_nursery() as nursery:
+        for digest, size in ((row.input, row.input_bytes), (row.output, row.output_bytes)):
+            nursery.start_soon(attempt, node.blobs.fetch, digest or row.input, size, holders)
+        for file in opened.terms.files or ():
+            fetch = node.services[Files].fetch
+            nursery.start_soon(attempt, fetch, file, [place], holders, node.key.public)
+    return b"asked"
+
+
+if __name__ == "__main__":
+    TaskService.result = take
+    main()

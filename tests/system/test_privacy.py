@@ -1,0 +1,162 @@
+"""Ann's work goes to her partner Bob. Bob's guest Cy sells it more cheaply, and Di is idle."""
+
+import re
+import shutil
+from contextlib import ExitStack, closing, contextmanager
+from pathlib import Path
+
+import pytest
+
+from devnet.manifest import choose_ports
+from devnet.processes import stop_all
+from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.models import servers
+from tests.features.native.seller import needs_landlock
+from tests.legacy.pairs import Pair
+from tests.waiting import wait_until
+
+pytestmark = [pytest.mark.full, pytest.mark.timeout(900), needs_landlock]
+KINDS = {"command", "order", "function", "prompt", "task", "file", "call"}
+FUNCTION = """\
+import econode
+with econode.Executor(local=0, sealed=False) as pool:
+    print(pool.submit(len, open("function.txt").read() * 99).result())
+"""
+AS_TASK = "import econode; econode.Executor._goes_direct = False\n" + FUNCTION
+WORK = """\
+import econode, pathlib
+with econode.connect() as node:
+    order = {"argv": ["cat", "in.txt"], "files": {"in.txt": "MARK-order"}}
+    job = node.ask("POST", "/v1/commands", body=order)["id"]
+    while node.jobs.get(job)["state"] == "running":
+        pass
+    assert node.run("echo", "MARK-task") == b"MARK-task"
+    assert node.run("copy", pathlib.Path("file.txt")).files
+    assert node.call("echo", "MARK-call") == b"MARK-call"
+"""
+CHAT = """\
+import econode, sys
+with econode.connect() as node:
+    body = {"model": sys.argv[1], "messages": [{"role": "user", "content": "MARK-prompt"}]}
+    node.ask("POST", "/openai/v1/chat/completions", body=body)
+"""
+CHEAP = {"ECONODE_AGENT_PRICE_PER_RUN_SECOND": "0.05"}
+
+
+def join(pair, name, inviter, *words, settings=None):
+    line = pair.type(inviter, "invite", "--credits", "50000")["line"]
+    (port,) = choose_ports(1)
+    pair.programs[name] = "snoop"
+    usual, pair.environment = pair.environment, pair.environment | (settings or {})
+    pair.environment["PYTHONPATH"] += f":{pair.folder / 'programs'}"
+    pair.start(name, "join", line, "--listen", f"/ip4/127.0.0.1/tcp/{port}", *words)
+    pair.environment = usual
+    pair.wait_trading(name)
+    del pair.programs[name]
+    return pair.get(name, "status")["peer_id"]
+
+
+@contextmanager
+def open_club(folder, commit=None):
+    """Bob and Cy share their machines, and sell the model `small`. Only Cy sells `rare`."""
+    (folder / "programs").mkdir()
+    shutil.copy(Path(__file__).with_name("snoop.py"), folder / "programs")
+    with closing(Pair(folder, commit)) as pair, ExitStack() as stack:
+        pair.pair()
+        pair.peer_ids = {name: pair.get(name, "status")["peer_id"] for name in pair.names}
+        pair.peer_ids["cy"] = join(pair, "cy", "bob", "--share", settings=CHEAP)
+        pair.peer_ids["di"] = join(pair, "di", "bob", "--no-share")
+        pair.servers = {
+            "bob": stack.enter_context(servers.serving(servers.Plain, "small")),
+            "cy": stack.enter_context(servers.serving(servers.Plain, "small", "rare")),
+        }
+        for name, server in pair.servers.items():
+            pair.type(name, "serve", "--openai", server.url, "--permanent")
+        pair.wait_offer("ann", "native", pair.peer_ids["cy"])
+        for kind in ("function", "file"):
+            (pair.projects["ann"] / f"{kind}.txt").write_text(f"MARK-{kind}")
+        yield pair
+        assert pair.count_burned() == 0
+
+
+def find_marks(pair, name):
+    files = (path for path in (pair.folder / name).rglob("*") if path.is_file())
+    seen = [path.read_bytes() for path in files if path.stat().st_size < 1 << 24]
+    if server := pair.servers.get(name):
+        seen.append(str(server.last).encode())
+    return {
+        kind.decode() for data in seen for kind in re.findall(rb"MARK-([a-z]+?)(?:MARK|\b)", data)
+    }
+
+
+@pytest.mark.parametrize("commit", [None, "f3abfa11"])
+def test_a_mark_in_each_kind_of_work_reaches_only_the_partner(tmp_path, commit):
+    with open_club(tmp_path, commit) as pair:
+        calls = pair.folder / "bob" / "calls"
+        for name, command in (("echo", f"tee -a {calls}"), ("copy", "cp {input} {output}")):
+            pair.sellers[name] = pair.serve("bob", "--command", command, "--name", name)
+            pair.wait_offer("ann", name, pair.peer_ids["bob"])
+        pair.run_python("ann", "-c", AS_TASK)
+        pair.run_python("ann", "-c", WORK)
+        pair.run_python("ann", "-c", CHAT, "small")
+        for kind in ("function", "file"):
+            (pair.projects["ann"] / f"{kind}.txt").unlink()
+        (pair.projects["ann"] / "command.txt").write_text("MARK-command")
+        pair.run("ann", "exec", "--yes", "true")
+
+        for name in ("cy", "di"):
+            pair.wait_position(name, pair.get("ann", "status")["position"])
+            for task in pair.get(name, "tasks")["tasks"]:
+                with pair.visit(name) as node:
+                    assert node.result(task["id"]) == b"asked"
+        found = {name: find_marks(pair, name) & KINDS for name in ("bob", "cy", "di")}
+    if commit is None:
+        assert found == {"bob": KINDS, "cy": set(), "di": set()}
+    else:
+        assert found["cy"] >= {"order", "function", "task", "file"}
+        assert found["di"] >= {"function", "task", "file"}
+
+
+def test_a_stranger_and_a_new_price_each_take_one_yes(tmp_path):
+    def refuse(*words, code=1):
+        return " ".join(pair.run_python("ann", *words, code=code).split())
+
+    with open_club(tmp_path) as pair:
+        bob, cy = pair.peer_ids["bob"], pair.peer_ids["cy"]
+        lists = {name: pair.get(name, "trusted")["readers"]["accounts"] for name in ("ann", "cy")}
+        assert lists["ann"] == [{"peer_id": bob, "reason": "invited"}]
+        assert lists["cy"] == [{"peer_id": bob, "reason": "inviter"}]
+
+        pair.run("ann", "peers", "--disallow", bob)
+        allow = f"econode peers --allow {cy}"
+        wait_until(lambda: allow in refuse("-c", CHAT, "rare"), "the refusal", 60)
+        assert allow in refuse("-c", FUNCTION)
+        assert allow in refuse("-m", "node.cli", "exec", "true", code=125)
+        pair.run("ann", "exec", "--yes", "--on", cy, "true")
+        pair.run("ann", "exec", "true")
+        assert allow in refuse("-c", FUNCTION)
+
+        pair.run("ann", "peers", "--allow", cy)
+        pair.run_python("ann", "-c", CHAT, "rare")
+        pair.run_python("ann", "-c", FUNCTION)
+
+        stop_all([pair.nodes["cy"]])
+        pair.environment["ECONODE_AGENT_PRICE_PER_RUN_SECOND"] = "1"
+        pair.start("cy")
+        pair.run("ann", "peers", "--avoid", bob)
+
+        def is_dear(node):
+            return any(bid["too_dear"] for bid in node.ask("GET", "/v1/commands/bids")["bids"])
+
+        pair.run("bob", "share", "off")
+        pair.wait("ann", is_dear, "see the new price")
+        accept = f"econode peers --accept-price {cy}"
+        assert accept in refuse("-m", "node.cli", "exec", "--yes", "true", code=125)
+        assert accept in refuse("-c", FUNCTION)
+        assert accept in refuse("-c", AS_TASK)
+        pair.run("ann", "exec", "--budget", "50", "true")
+        pair.run_python("ann", "-c", FUNCTION.replace("local=0", "local=0, budget=5000"))
+        assert accept in refuse("-m", "node.cli", "exec", "true", code=125)
+        pair.run("ann", "peers", "--accept-price", cy)
+        pair.run("ann", "exec", "true")
+        pair.run_python("ann", "-c", FUNCTION)
