@@ -174,18 +174,18 @@ async def test_the_executor_runs_nothing_for_other_buyers(nursery, tmp_path, ena
             assert (one.reason, several.reason) == (Reason.REFUSED, Reason.REFUSED)
 
 
-async def test_a_trial_repeats_only_the_tasks_of_served_buyers(nursery, tmp_path, monkeypatch):
+async def test_a_trial_repeats_only_own_tasks_of_served_buyers(nursery, tmp_path):
     executor, offers, (id_,) = await start_offers(nursery, tmp_path, make_guarded())
-    rows = [SimpleNamespace(requester=key, holders=b"") for key in (STRANGER, FRIEND)]
+    node = SimpleNamespace(executor=executor, key=SimpleNamespace(public=ME))
 
-    async def list_cases(*_):
-        return [SimpleNamespace(row=row, lease_ms=0, run_ms=0) for row in rows]
+    def may_rerun(buyer, checker):
+        row = SimpleNamespace(requester=buyer, winner=None, verifiers=checker, capability=id_)
+        case = SimpleNamespace(row=row, place=SimpleNamespace(chain=Town()))
+        return Trials(node, offers)._may_rerun(case)
 
-    monkeypatch.setattr("node.agents.trials.list_cases", list_cases)
-    places = {b"": SimpleNamespace(chain=Town())}
-    node = SimpleNamespace(executor=executor, key=SimpleNamespace(public=ME), places=places)
-    cases, _ = await Trials(node, offers)._list_cases(id_)
-    assert [case.row.requester for case in cases] == [FRIEND]
+    assert may_rerun(FRIEND, ME)
+    assert not may_rerun(STRANGER, ME)
+    assert not may_rerun(FRIEND, STRANGER)
 
 
 def test_invalid_buyers_are_refused_when_the_config_is_read():

@@ -38,13 +38,16 @@ class Pair(Lab):
     def run(self, name, *words, code=0):
         return self.run_python(name, "-m", "node.cli", *words, code=code)
 
-    def run_python(self, name, *words, code=0):
-        variables = {
+    def list_variables(self, name):
+        return {
             "PYTHONPATH": str(self.releases[name]),
             "PATH": os.defpath,
             "ECONODE_HOME": str(self.folder / name),
             "ECONODE_CACHE": str(self.folder / f"cache-{name}"),
         }
+
+    def run_python(self, name, *words, code=0):
+        variables = self.list_variables(name)
         command = [sys.executable, *words]
         options = {"input": "", "capture_output": True, "text": True, "timeout": 120}
         done = subprocess.run(command, cwd=self.projects[name], env=variables, **options)

@@ -24,6 +24,7 @@ async def test_connected_holders_are_asked_first(tmp_path, nursery, was_connecte
     for key in (HOLDER, TAKER):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
         nodes[key] = Blobs(store, partial(send, key), lambda: int(1_000 * trio.current_time()))
+        nodes[key].recipients.is_party = lambda *_: True
         nursery.start_soon(nodes[key].run)
     for is_up in (True, False) * was_connected:
         nodes[TAKER].note_link(ABSENT, is_up)

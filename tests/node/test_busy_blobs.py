@@ -25,6 +25,7 @@ async def test_an_own_transfer_survives_a_full_queue(tmp_path, nursery, transfer
     for key in (PARTNER, BUSY):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
         nodes[key] = Blobs(store, partial(send, key), lambda: int(1_000 * trio.current_time()))
+        nodes[key].recipients.is_party = lambda *_: True
     holder, taker = (PARTNER, BUSY) if transfer == "fetch" else (BUSY, PARTNER)
     digest = await nodes[holder].store.put(b"7 bytes")
     for _ in range(WORK_WAITING_MAX + 1):

@@ -19,6 +19,7 @@ async def test_a_wrong_size_hides_no_blob(tmp_path, nursery, stated):
         store = AsyncBlobStore(BlobStore(tmp_path / key.hex(), bytes_max=1 << 20))
         send = partial(lambda me, peer, message: nodes[peer].handle(me, message), key)
         nodes[key] = Blobs(store, send, lambda: int(1_000 * trio.current_time()))
+        nodes[key].recipients.is_party = lambda *_: True
         nursery.start_soon(nodes[key].run)
     digest = await nodes[HOLDER].store.put(b"7 bytes")
     with pytest.raises(BlobUnavailable):

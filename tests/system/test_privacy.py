@@ -2,17 +2,19 @@
 
 import re
 import shutil
+import sys
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import pytest
 
+from devnet.bench.jobs.terminal import run_on_terminal
 from devnet.manifest import choose_ports
 from devnet.processes import stop_all
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.models import servers
 from tests.features.native.seller import needs_landlock
-from tests.legacy.pairs import Pair
+from tests.legacy.pairs import Pair, open_old_pair
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900), needs_landlock]
@@ -160,3 +162,40 @@ def test_a_stranger_and_a_new_price_each_take_one_yes(tmp_path):
         pair.run("ann", "peers", "--accept-price", cy)
         pair.run("ann", "exec", "true")
         pair.run_python("ann", "-c", FUNCTION)
+
+
+AGENT = """\
+import asyncio, os, sys
+from mcp import Client, StdioServerParameters
+async def main():
+    words = ["-m", "node.cli", "mcp", "--folder", "."]
+    server = StdioServerParameters(command=sys.executable, args=words, env=dict(os.environ))
+    async with Client(server) as tools:
+        for tool, arguments in (
+            ("run_command", {"command": "cat a.txt"}),
+            ("remember", {"text": "the data is in a.txt"}),
+            ("recall", {"query": "data"}),
+        ):
+            result = await tools.call_tool(tool, arguments)
+            assert not result.is_error, result
+asyncio.run(main())
+"""
+
+
+def count_interruptions(folder, commit):
+    """The questions and refusals of a day: 20 runs in two projects, a sweep, a chat, an agent."""
+    folder.mkdir()
+    with open_old_pair(folder, commit) as pair, servers.serving(servers.Plain, "small") as server:
+        pair.type("bob", "serve", "--openai", server.url, "--permanent")
+        first, second = pair.projects.values()
+        steps = [(x, "-m", "node.cli", "exec", "cat", "a.txt") for x in (first, second) * 10]
+        steps.append((first, "-m", "node.cli", "exec", "--each", "*.txt", "cat", "{}"))
+        steps += [(first, "-c", CHAT, "small"), (first, "-c", AGENT)]
+        variables = pair.list_variables("ann")
+        sessions = [run_on_terminal([sys.executable, *x[1:]], x[0], variables, "o") for x in steps]
+    return sum(x.questions for x in sessions), [x.text for x in sessions if x.exit_code]
+
+
+def test_an_ordinary_day_has_no_more_questions_than_under_0_7(tmp_path):
+    before = count_interruptions(tmp_path / "before", "f3abfa11")
+    assert count_interruptions(tmp_path / "after", None) == before == (2, [])

@@ -29,6 +29,8 @@ from node.home.config import Config
 from node.problem import Problem
 from node.schemas.service import Trading
 from node.service_set import ServiceSet
+from node.services.agreed_prices import AgreedPrices
+from node.services.readers import Readers
 from protocols.calls import messages
 from protocols.calls.metering import TokenMeter, compute_model_id, join_request
 from protocols.calls.rates import MICRO, Rates
@@ -241,7 +243,7 @@ class Simulation:
             max(0, slots - calls), max(0, calls - slots), 0
         )
         services.share(self._jobs.setdefault(name, Jobs(node)))
-        services.build(self.services, node)
+        services.build((Readers, AgreedPrices, *self.services), node)
         return node
 
     async def _run_node(self, name, callers=None):

@@ -13,6 +13,7 @@ from identity.keys import PrivateKey
 from node.features.tasks.files.service import FileService, replicate_files
 from node.problem import Problem
 from node.replication.file_store import Draft, read_chunk
+from node.replication.recipients import RecipientBook
 from node.replication.seals import Seals
 from node.services.files import EXPIRE_SECONDS, Files
 from protocols.files.fetching import HOLDERS_MAX
@@ -62,7 +63,7 @@ async def parts(tmp_path, nursery):
         Seals(key),
     )
     node.transport = Fake(open_side=lambda *_: streams, is_member=lambda _: False)
-    node.dial = lambda *_: None
+    node.dial, node.services = lambda *_: None, {RecipientBook: RecipientBook()}
     files, running = Files(node), trio.CancelScope()
 
     async def run():

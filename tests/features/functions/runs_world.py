@@ -23,6 +23,7 @@ from node.features.tasks.jobs.service import Jobs
 from node.machine.beat import read_trio_ms
 from node.machine.turn import Turn
 from node.problem import Problem
+from node.services.agreed_prices import AgreedPrices
 from node.services.files import Files
 from protocols.calls.messages import PIECE_BYTES_MAX
 from protocols.calls.rates import Rates
@@ -89,7 +90,8 @@ class Story:
         await work.emit(make_result(item))
 
     def _open_shop(self):
-        services = {kind: self.alice[kind] for kind in (Buyer, Prepayments, Spending, Jobs)}
+        kinds = Buyer, Prepayments, Spending, Jobs, AgreedPrices
+        services = {kind: self.alice[kind] for kind in kinds}
         keys = [self.sim.world.keys[name] for name in self.sim._models]
         market = services[Buyer].get_market(WARE, self.name, lambda: keys)
         services[Buyer].finder.request_quotes(market)

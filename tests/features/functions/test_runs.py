@@ -401,9 +401,9 @@ def test_an_account_that_does_not_settle_gets_no_more_until_it_does(tmp_path, mo
 
 def test_only_keys_that_a_debtor_has_paid_since_are_its_own():
     blocking = Blocking.__new__(Blocking)
-    blocking._payers = {b"debtor": None, b"old": b"debtor"}
-    blocking._payers |= {b"new": b"debtor", b"newer": b"new", b"friend": b"old"}
-    keys = [key for key in blocking._payers if blocking.is_new_key(key, b"debtor", 2)]
+    blocking.payers = {b"debtor": None, b"old": b"debtor"}
+    blocking.payers |= {b"new": b"debtor", b"newer": b"new", b"friend": b"old"}
+    keys = [key for key in blocking.payers if blocking.is_new_key(key, b"debtor", 2)]
     assert keys == [b"new", b"newer"]
 
 

@@ -24,6 +24,7 @@ from node.home.config_calls import Calls
 from node.machine.beat import read_trio_ms
 from node.problem import Problem
 from node.schemas.tokens import TokenOrder
+from node.services.agreed_prices import AgreedPrices
 from node.services.files import Files
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
@@ -68,7 +69,7 @@ class Partner:
         """Send packs at once, and return the paid ones. `refusals` has the others' errors."""
         node = self.sim.nodes["alice"]
         node.main.is_trading = self.sim._is_ordering
-        services = {kind: node.services[kind] for kind in (Buyer, Prepayments, Spending)}
+        services = {x: node.services[x] for x in (Buyer, Prepayments, Spending, AgreedPrices)}
         market = services[Buyer].get_market(WARE, self.name, lambda: [self.key])
         services[Buyer].finder.request_quotes(market)
         await pass_time(1)

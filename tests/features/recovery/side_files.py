@@ -218,7 +218,7 @@ async def inviters(owner, _):
     await order(owner.place, Transfer(newcomer, 50))
     await owner.node.services[Blocking].trace_new()
     yield
-    assert newcomer not in owner.node.services[Blocking]._payers
+    assert newcomer not in owner.node.services[Blocking].payers
 
 
 async def idempotency_keys(owner, _):

@@ -318,7 +318,7 @@ def test_a_block_reaches_the_invited_only_if_asked(tmp_path):
     node.services = MagicMock()
     blocking, named = Blocking(node), (compute_peer_id(ann.public),)
     pairs = ((me, ann), (passing, ann), (bob, passing))
-    blocking._payers = {x.public: y.public for x, y in pairs} | {ann.public: None, cy.public: None}
+    blocking.payers = {x.public: y.public for x, y in pairs} | {ann.public: None, cy.public: None}
     found = []
     for settings in (Sharing(), Sharing(blocked=named), Sharing(blocked_with_invited=named)):
         blocking.configure(settings)

@@ -18,14 +18,19 @@ from node.services.readers import Readers
 
 _Allow = Annotated[
     str | None,
-    Query(max_length=64, description="Let this PeerId read your work; `*` is all other accounts."),
+    Query(
+        min_length=1,
+        max_length=64,
+        description="Let this PeerId read your work; `*` is all other accounts.",
+    ),
 ]
-_Disallow = Annotated[str | None, Query(max_length=64, description="Take that back.")]
+_Disallow = Annotated[str | None, Query(min_length=1, max_length=64, description="Take that back.")]
 _AcceptPrice = Annotated[
-    str | None, Query(max_length=64, description="Agree to the refused prices of this PeerId.")
+    str | None,
+    Query(min_length=1, max_length=64, description="Agree to the refused prices of this PeerId."),
 ]
 _Work = Annotated[
-    str | None, Query(max_length=512, description="Agree only for this kind of work.")
+    str | None, Query(min_length=1, max_length=512, description="Agree only for this kind of work.")
 ]
 
 
