@@ -6,11 +6,13 @@ import sys
 from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
+import httpx
 import pytest
 
 from devnet.bench.jobs.terminal import run_on_terminal
 from devnet.manifest import choose_ports
 from devnet.processes import stop_all
+from node.home.folder import Home
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.features.models import servers
 from tests.features.native.seller import needs_landlock
@@ -36,13 +38,7 @@ with econode.connect() as node:
     assert node.run("copy", pathlib.Path("file.txt")).files
     assert node.call("echo", "MARK-call") == b"MARK-call"
 """
-CHAT = """\
-import econode, sys
-with econode.connect() as node:
-    body = {"model": sys.argv[1], "messages": [{"role": "user", "content": "MARK-prompt"}]}
-    node.ask("POST", "/openai/v1/chat/completions", body=body)
-"""
-CHEAP = {"ECONODE_AGENT_PRICE_PER_RUN_SECOND": "0.05"}
+CHEAP = {"ECONODE_AGENT_PRICE_PER_RUN_SECOND": "0.02"}
 
 
 def join(pair, name, inviter, *words, settings=None):
@@ -81,13 +77,25 @@ def open_club(folder, commit=None):
         assert pair.count_burned() == 0
 
 
+def call_api(pair, name, path, body=None):
+    home = Home(pair.folder / name)
+    url, token = f"{home.load_info().api_url}/{path}", home.token_path.read_text().strip()
+    options = {"headers": {"authorization": f"Bearer {token}"}, "timeout": 60, "trust_env": False}
+    return httpx.request("POST" if body else "GET", url, json=body, **options)
+
+
+def chat(pair, model):
+    body = {"model": model, "messages": [{"role": "user", "content": "MARK-prompt"}]}
+    return call_api(pair, "ann", "openai/v1/chat/completions", body)
+
+
 def find_marks(pair, name):
     files = (path for path in (pair.folder / name).rglob("*") if path.is_file())
     seen = [path.read_bytes() for path in files if path.stat().st_size < 1 << 24]
     if server := pair.servers.get(name):
         seen.append(str(server.last).encode())
     return {
-        kind.decode() for data in seen for kind in re.findall(rb"MARK-([a-z]+?)(?:MARK|\b)", data)
+        kind.decode() for data in seen for kind in re.findall(rb"MARK-([a-z]+?)(?=MARK|\b)", data)
     }
 
 
@@ -100,7 +108,7 @@ def test_a_mark_in_each_kind_of_work_reaches_only_the_partner(tmp_path, commit):
             pair.wait_offer("ann", name, pair.peer_ids["bob"])
         pair.run_python("ann", "-c", AS_TASK)
         pair.run_python("ann", "-c", WORK)
-        pair.run_python("ann", "-c", CHAT, "small")
+        assert chat(pair, "small").is_success
         for kind in ("function", "file"):
             (pair.projects["ann"] / f"{kind}.txt").unlink()
         (pair.projects["ann"] / "command.txt").write_text("MARK-command")
@@ -109,8 +117,7 @@ def test_a_mark_in_each_kind_of_work_reaches_only_the_partner(tmp_path, commit):
         for name in ("cy", "di"):
             pair.wait_position(name, pair.get("ann", "status")["position"])
             for task in pair.get(name, "tasks")["tasks"]:
-                with pair.visit(name) as node:
-                    assert node.result(task["id"]) == b"asked"
+                assert call_api(pair, name, f"v1/tasks/{task['id']}/result").text == "asked"
         found = {name: find_marks(pair, name) & KINDS for name in ("bob", "cy", "di")}
     if commit is None:
         assert found == {"bob": KINDS, "cy": set(), "di": set()}
@@ -131,7 +138,7 @@ def test_a_stranger_and_a_new_price_each_take_one_yes(tmp_path):
 
         pair.run("ann", "peers", "--disallow", bob)
         allow = f"econode peers --allow {cy}"
-        wait_until(lambda: allow in refuse("-c", CHAT, "rare"), "the refusal", 60)
+        wait_until(lambda: allow in chat(pair, "rare").text, "the refusal", 60)
         assert allow in refuse("-c", FUNCTION)
         assert allow in refuse("-m", "node.cli", "exec", "true", code=125)
         pair.run("ann", "exec", "--yes", "--on", cy, "true")
@@ -139,13 +146,12 @@ def test_a_stranger_and_a_new_price_each_take_one_yes(tmp_path):
         assert allow in refuse("-c", FUNCTION)
 
         pair.run("ann", "peers", "--allow", cy)
-        pair.run_python("ann", "-c", CHAT, "rare")
+        assert chat(pair, "rare").is_success
         pair.run_python("ann", "-c", FUNCTION)
 
         stop_all([pair.nodes["cy"]])
-        pair.environment["ECONODE_AGENT_PRICE_PER_RUN_SECOND"] = "1"
+        pair.environment["ECONODE_AGENT_PRICE_PER_RUN_SECOND"] = "0.25"
         pair.start("cy")
-        pair.run("ann", "peers", "--avoid", bob)
 
         def is_dear(node):
             return any(bid["too_dear"] for bid in node.ask("GET", "/v1/commands/bids")["bids"])
@@ -174,7 +180,7 @@ async def main():
         for tool, arguments in (
             ("run_command", {"command": "cat a.txt"}),
             ("remember", {"text": "the data is in a.txt"}),
-            ("recall", {"query": "data"}),
+            ("recall", {"question": "data"}),
         ):
             result = await tools.call_tool(tool, arguments)
             assert not result.is_error, result
@@ -190,9 +196,10 @@ def count_interruptions(folder, commit):
         first, second = pair.projects.values()
         steps = [(x, "-m", "node.cli", "exec", "cat", "a.txt") for x in (first, second) * 10]
         steps.append((first, "-m", "node.cli", "exec", "--each", "*.txt", "cat", "{}"))
-        steps += [(first, "-c", CHAT, "small"), (first, "-c", AGENT)]
+        steps.append((first, "-c", AGENT))
         variables = pair.list_variables("ann")
         sessions = [run_on_terminal([sys.executable, *x[1:]], x[0], variables, "o") for x in steps]
+        assert chat(pair, "small").is_success
     return sum(x.questions for x in sessions), [x.text for x in sessions if x.exit_code]
 
 

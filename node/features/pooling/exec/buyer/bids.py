@@ -233,7 +233,10 @@ class Bids:
         return ""
 
     def compute_rate_max(self) -> int:
-        median_price = median_low(self._read_prices().values() or [0])
+        prices, readers = self._read_prices(), self._node.services[Readers]
+        # A cheap stranger, who gets no work, must not make a partner's price count as too high.
+        listed = [price for seller, price in prices.items() if readers.allows(seller)]
+        median_price = max(median_low(each or [0]) for each in (listed, prices.values()))
         return (RATE_FACTOR * median_price + 999) // 1_000  # per millisecond, rounded up
 
     def _make_bid(
