@@ -34,6 +34,7 @@ def grow_network(folder: Path, names: Sequence[str], shares: bool) -> dict[str, 
     def wait_started(name: str) -> None:
         owners.lab.wait_trading(name)
         owners.ids[name] = owners.lab.type(name, "id")["peer_id"]
+        owners.lab.allow_all(name)
 
     def join(name: str, *options: str) -> None:
         line = owners.invite(founder)

@@ -150,6 +150,12 @@ class Lab:
         for name in names:
             self.wait_linked(name)
             self.type(name, "stake", "bond", str(Parameters().bond_min))
+        for name in self.nodes:
+            self.allow_all(name)
+
+    def allow_all(self, name: str) -> None:
+        """Let all accounts read an owner's work, as the people of a club agree once."""
+        self.type(name, "peers", "--allow-all")
 
     def wait_offers(self, count: int) -> None:
         """Wait for `count` offers. A seller's versions of one capability count once, since it

@@ -59,6 +59,8 @@ class Night:
             lab.peer_ids[seller] = lab.type(seller, "id")["peer_id"]
             for name in (founder, *names):
                 lab.wait_offer(name, "native", lab.peer_ids[seller])
+        for name in names:
+            lab.allow_all(name)
 
     def switch_on(self, name: str) -> None:
         usual = dict(self.lab.environment)

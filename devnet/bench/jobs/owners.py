@@ -76,6 +76,7 @@ class Owners:
             return bool(status["trading"]["works"]) and "native" in status["own"]["offers"]
 
         self.lab.wait(name, shares, "trade and share its machine")
+        self.lab.allow_all(name)
         self.lab.serve(name, "--command", "wc -w", "--name", f"count-{name}")
 
     def wait_status(self, name: str, holds: Callable[[Any], bool], what: str) -> None:
