@@ -59,6 +59,8 @@ class Consent:
         """The names of the cached models among those."""
         self._add_settings()
         self.widest_root = self.make_scope(self.proposed).root
+        self.project = self._find_project()
+        """The folder under which all answers are kept."""
         self._check_paths()
 
     def for_token(self, token: str) -> Self:
@@ -116,6 +118,16 @@ class Consent:
                 is_link = kind is ExtraKind.INCLUDE and is_within(extra.path, base)
                 self.proposed.add(Extra(kind, real) if is_link else extra)
 
+    def _find_project(self) -> bytes:
+        """Settings that reach above their own folder may name the root of another project.
+
+        Its answers are not theirs, unless that root would be proposed without them too.
+        """
+        is_proposed = Extra(ExtraKind.ROOT, self.widest_root) in self.proposed
+        if is_proposed and self.widest_root != find_repository(self.working_folder):
+            return bytes(self.settings_file.parent)
+        return self.widest_root
+
     def _check_paths(self) -> None:
         check_root(self.widest_root)
         root = self.make_scope(()).root
@@ -170,14 +182,14 @@ class Consent:
                 history.put(topic, dict.fromkeys(unanswered, _YES if is_agreed else _NO))
 
     def note_root(self, root: bytes) -> None:
-        """Remember that commands here, and commands within the widest root, have used a root."""
-        for folder in {self.working_folder, self.widest_root} - {root}:
+        """Remember that commands here, and commands elsewhere in the project, have used a root."""
+        for folder in {self.working_folder, self.project} - {root}:
             with closing(History(os.fsdecode(folder))) as history:
                 history.put("roots", {root: b""})
 
     def list_roots(self) -> list[str]:
         """The folders that may have been the root of an earlier command of this project."""
-        roots = {self.working_folder, self.widest_root}
+        roots = {self.working_folder, self.project}
         for folder in list(roots):
             with closing(History(os.fsdecode(folder))) as history:
                 roots.update(history.read("roots"))
@@ -192,7 +204,7 @@ class Consent:
         return sellers
 
     def _open_history(self) -> History:
-        return History(os.fsdecode(self.widest_root), self.token)
+        return History(os.fsdecode(self.project), self.token)
 
 
 def _is_found_by_scans(extra: Extra) -> bool:

@@ -69,4 +69,4 @@ def announce_limits(job: OpenJob, candidate: Candidate) -> None:
 def make_advice(consent: Consent, candidates: Iterable[Candidate]) -> Advice:
     """The advice on `--system` for a failure at these sellers."""
     sellers = sorted(each.peer for each in candidates if each.is_system_advised)
-    return Advice(consent.widest_root, sellers, bool(consent.token))
+    return Advice(consent.project, sellers, bool(consent.token))

@@ -1,8 +1,8 @@
 """Remembers for each project and seller whether the user's system may go there.
 
 Only the owner answers. A token reads the same answers, and changes none. They have a topic of
-their own, so no earlier answer and no setting of a project can stand for one. A `root` is the
-project's widest.
+their own, so no earlier answer and no setting of a project can stand for one. A `root` is
+`Consent.project`.
 """
 
 import os

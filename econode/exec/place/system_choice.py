@@ -86,7 +86,7 @@ class SystemChooser:
         if self._options.system is not None or self._options.image or self._options.forgets:
             return bool(self._options.system)
         sellers = self._consent.list_sellers()
-        return any(read_answers(self._root, x).by_path.get(BASE) for x in sellers)
+        return any(read_answers(self._consent.project, x).by_path.get(BASE) for x in sellers)
 
     def choose(
         self,
@@ -105,7 +105,7 @@ class SystemChooser:
                 remedy: Text = "leave out " + flag("--system") + " to use its own system"
                 raise seller.make_problem(objection.reason, remedy)
             return SystemChoice()
-        stored = read_answers(self._root, bid.peer)
+        stored = read_answers(self._consent.project, bid.peer)
         reason = explain_whole_copy(self._options, terms)
         if not (self.is_typed or stored.by_path.get(BASE)):
             if is_asked_for and self._consent.token:
@@ -184,13 +184,13 @@ class SystemChooser:
         assert not self._consent.token
         for use in uses:
             paths = use.list_open()
-            record_answer(self._root, use.bid.peer, paths, is_agreed)
+            record_answer(self._consent.project, use.bid.peer, paths, is_agreed)
             use.answers |= dict.fromkeys(paths, is_agreed)
         self.is_typed = self.is_typed and is_agreed
 
     def is_agreed(self, peer: str) -> bool:
         """Whether the system may go to a seller that may not have been checked yet."""
-        return bool(read_answers(self._root, peer).by_path.get(BASE))
+        return bool(read_answers(self._consent.project, peer).by_path.get(BASE))
 
     def stop_asking(self) -> None:
         """From now on, a seller gets only what the user has agreed to for it before."""

@@ -38,7 +38,7 @@ def offer_toolchain(
     if toolchain.companions:
         line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
-    with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
+    with closing(History(os.fsdecode(consent.project), consent.token)) as history:
         if job.options.is_confirmed or history.get(_TOPIC, key) is not None:
             display.print_status_once(f"{line}, so that goes along")
             return specs
@@ -53,7 +53,7 @@ def offer_toolchain(
 
 def is_remembered(toolchain: Toolchain, consent: Consent) -> bool:
     """Whether the user has agreed to bring a toolchain for all later runs."""
-    with closing(History(os.fsdecode(consent.widest_root), consent.token)) as history:
+    with closing(History(os.fsdecode(consent.project), consent.token)) as history:
         return history.get(_TOPIC, toolchain.package.encode()) is not None
 
 

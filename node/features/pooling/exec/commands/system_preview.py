@@ -25,7 +25,7 @@ _CONTENTS = {
 
 def preview_system(options: Options, consent: Consent, display: Display) -> Iterator[str]:
     """Nothing unless the system is asked for or agreed, since listing it can take a minute."""
-    answers = [read_answers(consent.widest_root, x).by_path for x in consent.list_sellers()]
+    answers = [read_answers(consent.project, x).by_path for x in consent.list_sellers()]
     agreed = {path for by_path in answers if by_path.get(BASE) for path in by_path if by_path[path]}
     if not (options.system or agreed):
         return
