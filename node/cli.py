@@ -161,4 +161,7 @@ def __getattr__(name: str) -> object:
 
 
 if __name__ == "__main__":
+    from node.machine.process_title import hide_arguments
+
+    hide_arguments(sys.argv[1:])
     main()

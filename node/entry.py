@@ -10,6 +10,7 @@ import signal
 import sys
 
 from node.machine.interrupts import end_at_once
+from node.machine.process_title import hide_arguments
 
 TYPE_CHECKING = False  # importing `typing` would take longer than the rest of this module
 if TYPE_CHECKING:
@@ -35,6 +36,7 @@ def main() -> "NoReturn":
         sys.modules |= dict.fromkeys(set(_UNUSED) - sys.modules.keys())  # type: ignore[arg-type]
     gc.disable()
     try:
+        hide_arguments(sys.argv[1:])  # first, since they are public until then
         import msgspec  # noqa: F401  (a client-only installation lacks it)
 
         from node.cli import run

@@ -1,4 +1,4 @@
-"""Forwards ports of a running command to this machine's loopback."""
+"""Forwards ports of a running command to this machine's loopback, for this user alone."""
 
 import socket
 import threading
@@ -10,6 +10,7 @@ from econode.exec.describe.forms import PortPair
 from econode.exec.link import Seller
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.formats.commands.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
+from econode.machine.local_peers import is_own_connection
 from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.text.wording import flag
@@ -49,6 +50,13 @@ class Forwarder:
         with suppress(OSError):  # the listener was closed
             while True:
                 connection, _ = listener.accept()
+                if not is_own_connection(connection):
+                    connection.close()
+                    seller.link.display.print_status_once(
+                        f"port {listener.getsockname()[1]} serves only your own programs, and has"
+                        " refused a connection that was another user's, or closed already"
+                    )
+                    continue
                 if not self._slots.acquire(blocking=False):
                     seller.link.display.print_status_once(
                         f"at most {STREAMS_MAX} connections are forwarded at once; others wait"

@@ -442,9 +442,8 @@ def dashboard(
     Example:
       econode dashboard --open
     """
-    import webbrowser
-
     from node.client.client import not_running
+    from node.machine.browser import open_privately
 
     with open_client(home) as client:
         client.health()
@@ -452,9 +451,9 @@ def dashboard(
     url = node_home.find_dashboard()
     if url is None:
         raise not_running(node_home)
-    if browse:
-        webbrowser.open(url)
     show({"url": url}, json, lambda: [url])
+    if browse:
+        open_privately(url)
 
 
 def register(app: typer.Typer) -> None:

@@ -62,7 +62,7 @@ LineArgument = Annotated[
     typer.Argument(
         metavar="LINE",
         help="The line that `econode up` or `econode invite` printed; - reads it from standard"
-        " input, which hides it from other users of this machine."
+        " input, which keeps it out of your shell's history."
         " [list the networks on the local network]",
         show_default=False,
     ),
