@@ -80,11 +80,13 @@ class Finding(NamedTuple):
     """Whether it is a container image, whose layers may hold any secret. Projects look for that."""
 
 
-def search_secrets(content: bytes, secrets: Secrets) -> Finding:
+def search_secrets(content: bytes, secrets: Secrets, *, with_weak: bool = True) -> Finding:
     converted = to_utf8(content)  # a binary file may only seem to be UTF-16
     readings = (content,) if converted == content else (content, converted)
     if any(secrets.find(text) or holds_key(text) for text in readings):
         return Finding(has_key=True)
+    if not with_weak:
+        return Finding()
     matches = sorted({match for text in readings for match in list_weak_matches(text)})
     return Finding(weak_digest=hashlib.sha256(repr(matches).encode()).digest() if matches else b"")
 

@@ -90,8 +90,12 @@ _PASSWORD_CONTEXTS = (
     compile_later(rb"://[\w.%@+-]{0,80}+:([^\s/@\"'<>,]{1,200}+)@[\w\[]"),
     compile_later(rb"curl [^\n]{0,120}-(?:u|-user)[ =][\"']?[\w.@-]{1,60}+:([^\s\"']{4,200})"),
     compile_later(rb"machine [\w.-]{1,80}+\s{1,9}login \S{1,80}+\s{1,9}password (\S{1,200})"),
+    compile_later(rb"sshpass[\"', ]{1,4}+-p[\"', ]{0,4}+([^\s\"']{4,200})"),
+    compile_later(rb"mysql[a-z]{0,5}+ (?:[^\n|;]{0,120} )?-p[\"']?([^\s\"']{4,200})"),
+    compile_later(rb"index[_-]url[ =:\"']{1,5}+https?://([\w.~%+-]{4,200}+)@"),
 )
 _TOKEN_CONTEXTS = (
+    compile_later(rb"://([\w.~%+=-]{12,200}+):?@[\w\[]"),
     compile_later(rb"bearer ([\w.~+/-]{16,200})"),
     compile_later(rb"authorization[\"':= \]]{1,6}+[a-z-]{3,10}+ ([\w.~+/-]{12,200})"),
     compile_later(rb"hooks(?:\.slack\.com/[a-z]{8,9}|/\d{17,20})/([\w/+-]{40,200})"),
@@ -141,7 +145,7 @@ _NO_PASSWORD = compile_later(
     rb"[~^<>=v ]*+\d{1,4}\.[\dx*.]{1,12}(?:-[a-z]{2,5}[\d.]{0,4})?(?:[ ,|][\d .,|<>=~^x*]*)?"
     rb"|latest|(?:workspace|npm|file):[a-z\d@/.*^~_-]*"
     rb"|(?:~|\.\.?)/[a-z_./-]*|/[a-z]{1,5}"
-    rb"|`[a-z]+`?|\$\([a-z]+\b.*|\$[A-Z_]+[/:].*"
+    rb"|`[a-z]+`?|\$\([a-z]+\b.*|\$[A-Z_]+[/:].*|\$[a-z_]+::[a-z_]+"
     rb"|(?i:hunter2|guest|admin|root|user|demo|postgres|mysql|foo(?:bar)?|qwerty|letmein|s3cr3t"
     rb"|open ?sesame|p[a@]ssw[o0]rd|pass|secret|test|abc|)(?:1|123|1234|12345|123456|12345678)?"
 )

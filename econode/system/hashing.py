@@ -9,7 +9,7 @@ from pathlib import Path
 import msgspec
 
 from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp
-from econode.folders.project import SECRET_SEARCH_BYTES, is_settled
+from econode.folders.project import is_settled
 from econode.folders.scanning import MakeMeter
 from econode.formats.commands.manifest import Entry, Kind, make_key
 from econode.formats.commands.system_messages import BLOCK_BYTES
@@ -18,7 +18,7 @@ from econode.problem import Problem
 from econode.project.environment_secrets import Secrets
 from econode.system.packages import Packages
 from econode.system.parts import Part
-from econode.system.screening import find_source, holds_secret, is_forced, needs_search
+from econode.system.screening import Screen, find_source, is_forced
 from econode.system.walking import Walk
 
 _THREADS_MAX = 4
@@ -48,9 +48,9 @@ class FileIndex:
     def __init__(self, part: Part, packages: Packages, stored: Path) -> None:
         self._part = part
         self._packages = packages
+        self._screen = Screen(packages, Secrets(os.environ))
         self._known = _load(stored)
         self._unsettled: set[bytes] = set()
-        self._secrets = Secrets(os.environ)
 
     def encode(self) -> bytes:
         kept = {path: x for path, x in self._known.items() if path not in self._unsettled}
@@ -83,15 +83,12 @@ class FileIndex:
         if not paths:
             return
         on_read = make_meter(sum(walk.files[x].st_size for x in paths))
-        prefix = self._part.top + b"/"
-        searched = {
-            path for path in paths if needs_search(self._part, self._packages, prefix + path)
-        }
+        self._packages.load()  # else each thread would
 
         def read_group(start: int) -> int:
             group = paths[start : start + _FILES_PER_TASK]
             for path in group:
-                self._known[path] = self._read(path, walk.files[path], path in searched)
+                self._known[path] = self._read(path, walk.files[path])
             return sum(walk.files[path].st_size for path in group)
 
         threads = ThreadPoolExecutor(min(count_cores(), _THREADS_MAX))
@@ -101,20 +98,17 @@ class FileIndex:
         finally:
             threads.shutdown(cancel_futures=True)
 
-    def _read(self, path: bytes, status: os.stat_result, is_searched: bool) -> _Indexed:
+    def _read(self, path: bytes, status: os.stat_result) -> _Indexed:
         location = self._part.top + b"/" + path
         if not is_settled(path, status, time.time_ns()):
             self._unsettled.add(path)
         keys = []
-        head = b""
         with suppress(FileNotFoundError), open(os.open(location, READ_FLAGS), "rb") as file:
             while block := file.read(BLOCK_BYTES):
                 keys.append(make_key(block))
-                if is_searched and len(head) < SECRET_SEARCH_BYTES:
-                    head += block
+            has_secret = self._screen.holds_secret(location, file)
             # Only this file, with this content, was admitted.
             if make_stamp(os.fstat(file.fileno())) == make_stamp(status):
-                has_secret = is_searched and holds_secret(location, head, self._secrets)
                 return _Indexed(make_stamp(status), b"".join(keys), has_secret)
         raise Problem(
             "file-changed",

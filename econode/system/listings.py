@@ -27,6 +27,7 @@ from econode.machine.machine_size import count_cores
 from econode.machine.syncing import TEMPORARY_SUFFIX, write_atomic
 from econode.problem import Problem
 from econode.system import stamps
+from econode.system.barriers import find_closed_folder
 from econode.system.parts import Part
 from econode.text.wording import flag
 
@@ -42,7 +43,7 @@ _KEPT_SECONDS = 7 * 86_400
 class Summary(msgspec.Struct, frozen=True):
     """The number and size of the files in one part of the system, such as /usr.
 
-    `edited`, `withheld` and `private` are the relative paths of files that are not sent.
+    `edited`, `withheld`, `private` and `ignored` are the relative paths of files that are not sent.
     `recipe` is that of the listing; empty if the part was only measured.
     """
 
@@ -53,13 +54,15 @@ class Summary(msgspec.Struct, frozen=True):
     recipe: bytes = b""
     plan: str = ""
     private: list[bytes] = []
+    ignored: list[bytes] = []
 
 
 @cache
 def _identify_rules() -> str:
     """A digest of the code that decides what is listed. A later release may be stricter."""
     package = Path(__file__).parent
-    searches = ("secret_files.py", "environment_secrets.py", "filtering.py", "file_kinds.py")
+    searches = ["secret_files.py", "environment_secrets.py", "filtering.py", "file_kinds.py"]
+    searches.append("ignoring.py")
     paths = [*sorted(package.glob("*.py")), *(package.parent / "project" / x for x in searches)]
     paths.append(package.parent / "plain_text.py")
     return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
@@ -70,7 +73,8 @@ class PartCache:
 
     def __init__(self, part: Part) -> None:
         self.part = part
-        key = ascii((_FORMAT, _identify_rules(), part._replace(aliases=())))
+        closed = find_closed_folder(part.top)  # a plan has no stamps of the folders above
+        key = ascii((_FORMAT, _identify_rules(), part._replace(aliases=()), closed))
         self._folder = find_cache() / "system" / hashlib.sha256(key.encode()).hexdigest()[:24]
         self._index = self._folder / "index"
         self._check: tuple[Summary, list[subprocess.Popen[bytes]]] | None = None
@@ -141,7 +145,9 @@ class PartCache:
             recipe, _ = cut_bytes(listing)
             plan = f"{os.urandom(8).hex()}.plan"
             withheld += walk.secret
-            summary = Summary(len(files), size, walk.edited, withheld, recipe, plan, walk.private)
+            summary = Summary(
+                len(files), size, walk.edited, withheld, recipe, plan, walk.private, walk.ignored
+            )
             self._remove(self._folder.glob("*.plan"), unused_s=-1)
             self._remove(self._folder.glob(f"*{TEMPORARY_SUFFIX}"), unused_s=-1)  # from a crash
             write_atomic(self._index, index.encode())

@@ -5,6 +5,7 @@ import stat
 from abc import ABC, abstractmethod
 from contextlib import suppress
 from functools import cached_property
+from typing import BinaryIO
 
 import msgspec
 
@@ -80,15 +81,17 @@ class ListedPart(ServedPart):
             if stat.S_ISREG(mode) and mode & stat.S_IROTH:
                 block = os.pread(file.fileno(), BLOCK_BYTES, number * BLOCK_BYTES)
                 is_searched = number * BLOCK_BYTES < SECRET_SEARCH_BYTES
-                if make_key(block) == key and not (is_searched and self._has_secret(index, block)):
+                if make_key(block) == key and not (
+                    is_searched and self._has_secret(index, block, file)
+                ):
                     return block
         return None
 
-    def _has_secret(self, index: int, block: bytes) -> bool:
+    def _has_secret(self, index: int, block: bytes, file: BinaryIO) -> bool:
         if not self._secrets.find(block):
             return False
         from econode.system.packages import Packages  # slow to import
-        from econode.system.screening import is_forced, needs_search
+        from econode.system.screening import is_forced
 
         location = self.locate(index)
-        return needs_search(self.cache.part, Packages(), location) and not is_forced(location)
+        return not (is_forced(location) or Packages().is_unchanged(location, file))

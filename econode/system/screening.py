@@ -1,26 +1,42 @@
-"""Decides whether a system's file that no package owns stays at home, as a supposed secret.
+"""Applies a project's search for secrets to a system's file, unless it is a package's as it came.
 
-Libraries are full of words such as `password`, and break without any one file. So a weak match
-counts only in settings, data and the programs of a `bin` folder, and not in a library's code.
+Languages' libraries often come without a package manager's record. They are full of words such as
+`password`, and break without any one file. So their code is spared the weak signs, as installed
+packages are in a project. Compiled code is spared them everywhere.
 """
 
 import os
 import re
+from typing import BinaryIO
 
-from econode.plain_text import to_utf8
-from econode.project.environment_secrets import Secrets
+from econode.folders.project import SECRET_SEARCH_BYTES
+from econode.project.environment_secrets import Secrets, search_secrets
 from econode.project.file_kinds import has_source_suffix
-from econode.project.filtering import is_key_file
+from econode.project.filtering import Omission, is_key_file, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
-from econode.project.secret_files import holds_key, list_weak_matches
 from econode.system.packages import Packages
-from econode.system.parts import Part, PartKind
 
+SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
+PROGRAM_FOLDERS = (b"/bin", b"/sbin")
 _BYTE_CODE = re.compile(rb"__pycache__/([^/.]+)\.[^/]*$")
 _PAGES = (b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3")
-_SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
-_COMPILED = (b"\x7fELF", b"!<arch>\n", b"PK\x03\x04")
-"""Binaries, and archives of them. Their bytes resemble tokens by chance."""
+_LIBRARY = re.compile(
+    rb"""/(
+        node_modules | (site|dist)-packages | gems | texmf-dist | tlpkg
+      | include(?!.*\.(php|inc|py|rb|js|pl)$)
+      | (lib|lib64|lib/\w+-linux-gnu|share)/
+        ( python | pypy | ruby | perl | R | rustlib | julia | erlang | elixir | php | ghc | tcl
+        | octave | cmake | clang | gcc | mime )
+        [-\d.]*t?
+      | go(lang)?[-\d.]*(/[\d.]+)?(/go|/x64|/arm64)?/(src|pkg|lib|api|test|misc)
+    )/""",
+    re.VERBOSE,
+)
+_ELF = b"\x7fELF"
+_OBJECT_ARCHIVE = b"!<arch>\n"
+"""Its symbols resemble tokens by chance, as those of Rust's `core` do."""
+_JAVA_CODE = (b".jar", b".jmod", b".class")
+_PEM_LABEL = re.compile(rb"-----BEGIN ([A-Z\d ]+)-----")
 
 
 def is_forced(location: bytes) -> bool:
@@ -31,10 +47,13 @@ def is_forced(location: bytes) -> bool:
     return load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
 
 
-def needs_search(part: Part, packages: Packages, location: bytes) -> bool:
-    if part.kind is PartKind.SETTINGS:
-        return not packages.has_setting(location)
-    return part.kind is not PartKind.PACKAGED or not packages.owns(location)
+def is_in_library(location: bytes) -> bool:
+    """Whether a path lies where a language keeps its standard library or published packages."""
+    return bool(_LIBRARY.search(location))
+
+
+def is_compiled(location: bytes, head: bytes) -> bool:
+    return head.startswith((_ELF, _OBJECT_ARCHIVE)) or location.endswith(_JAVA_CODE)
 
 
 def find_source(path: bytes) -> bytes:
@@ -42,18 +61,59 @@ def find_source(path: bytes) -> bytes:
     return _BYTE_CODE.sub(rb"\1.py", path) if path.endswith(b".pyc") else path
 
 
-def holds_secret(location: bytes, head: bytes, secrets: Secrets) -> bool:
-    """`head` is the beginning of the file's content."""
-    folder, name = os.path.split(location)
-    is_code = has_source_suffix(os.fsdecode(name)) and not name.endswith(_SHELL_SCRIPTS)
-    if secrets.find(head) or (is_key_file(name) and not is_code):
-        return True
-    if head.startswith(_COMPILED):
+class Screen:
+    """Judges a file by its own name and its content."""
+
+    def __init__(self, packages: Packages, secrets: Secrets) -> None:
+        self._packages = packages
+        self._secrets = secrets
+
+    def holds_secret(self, location: bytes, file: BinaryIO) -> bool:
+        """`file` is the one at `location`, and is read from its start. Raises OSError."""
+        is_unchanged = self._packages.is_unchanged(location, file)
+        if is_unchanged:
+            return False
+        file.seek(0)
+        head = file.read(SECRET_SEARCH_BYTES)
+        if is_compiled(location, head) or find_source(location) != location:
+            if head.startswith(_OBJECT_ARCHIVE):
+                return bool(self._secrets.find(head))
+            return search_secrets(head, self._secrets, with_weak=False).has_key
+        folder, name = os.path.split(location)
+        is_published = is_in_library(location) or self._packages.owns(location)
+        if b"\0" in head and location.startswith(b"/usr/"):  # packages' scripts make such caches
+            is_published = is_published or self._packages.owns(folder)
+        is_code = has_source_suffix(os.fsdecode(name)) and not name.endswith(SHELL_SCRIPTS)
+        if head and _has_private_name(name, head, is_published, is_code):
+            return True
+        is_spared = name.endswith(_PAGES) or b"\0" in head
+        is_spared = is_spared or (is_code and not folder.endswith(PROGRAM_FOLDERS))
+        # npm replaces the files that a system's package has brought, when it upgrades itself.
+        is_edited = is_unchanged is False and b"/node_modules/" not in location
+        with_weak = is_edited or not (is_published and is_spared)
+        return any(search_secrets(head, self._secrets, with_weak=with_weak))
+
+
+def _has_private_name(name: bytes, head: bytes, is_published: bool, is_code: bool) -> bool:
+    if _holds_only_certificates(name, head):
         return False
-    text = to_utf8(head)
-    if holds_key(text) or (text != head and holds_key(head)):  # it may only seem to be UTF-16
-        return True
-    is_of_library = is_code and not folder.endswith((b"/bin", b"/sbin"))
-    if is_of_library or name.endswith(_PAGES) or b"\0" in text:
-        return False
-    return any(list_weak_matches(text))
+    if not is_published:
+        return is_private_name(name)
+    return not (is_code or name.endswith(_PAGES)) and judge_name(name) is Omission.SECRET
+
+
+def is_private_folder(location: bytes, packages: Packages) -> bool:
+    """Whether a folder stays for its name, such as `secrets` or `.config`."""
+    is_named = is_private_name(os.path.basename(location))
+    return is_named and not (is_in_library(location) or packages.owns(location))
+
+
+def is_private_name(name: bytes) -> bool:
+    """Whether a project would keep this name at home, as a secret's or as hidden."""
+    return judge_name(name) in (Omission.SECRET, Omission.HIDDEN, Omission.EDITOR)
+
+
+def _holds_only_certificates(name: bytes, head: bytes) -> bool:
+    """Programs bring their own authorities, as `cacert.pem`, and fail without them."""
+    labels = _PEM_LABEL.findall(head) if name.endswith(b".pem") and not is_key_file(name) else ()
+    return bool(labels) and all(label.endswith(b"CERTIFICATE") for label in labels)

@@ -7,19 +7,22 @@ import time
 from contextlib import suppress
 from dataclasses import dataclass, field
 
+from econode.errors import Error
 from econode.folders.chunking import READ_FLAGS
 from econode.folders.scope import holds_home, is_within
 from econode.formats.commands.container_paths import is_system_path
 from econode.formats.commands.manifest import Entry, Kind, is_valid_path, list_parents
+from econode.problem import Problem
 from econode.project.filtering import Omission, is_environment, is_key_file, judge_name
+from econode.project.ignoring import IGNORE_FILE, IgnoreRules, Verdict, load_ignore_rules
 from econode.system import parts
+from econode.system.barriers import find_closed_folder, is_public, list_ignore_files_above
 from econode.system.installations import is_program
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
-from econode.system.screening import is_forced
+from econode.system.screening import is_forced, is_private_folder
 from econode.system.stamps import Plan, sum_stamp, sum_stamps
 
-_PUBLIC_FOLDER = stat.S_IROTH | stat.S_IXOTH
 _GPU_DRIVER = re.compile(
     rb"lib(cuda|cudadebugger|nvcuvid|nvoptix|nvidia-[\w-]+|\w+_nvidia)\.so[.\d]*|nvidia-smi"
 )
@@ -35,7 +38,8 @@ class Walk:
 
     `edited` are packages' settings that the owner has changed, and `secret` the folders whose
     names speak of secrets. `private` are an installation's files and folders that not every user
-    may read. Unless it `is_settled`, a later change may not show in the `plan`.
+    may read; the empty path is all of it. An ignore file names those that are `ignored`. Unless it
+    `is_settled`, a later change may not show in the `plan`.
     """
 
     entries: dict[bytes, Entry] = field(default_factory=dict)
@@ -43,13 +47,17 @@ class Walk:
     edited: list[bytes] = field(default_factory=list)
     secret: list[bytes] = field(default_factory=list)
     private: list[bytes] = field(default_factory=list)
+    ignored: list[bytes] = field(default_factory=list)
     plan: Plan = field(default_factory=list)
     is_settled: bool = True
 
 
 def walk_part(part: Part, packages: Packages) -> Walk:
-    """Raises OSError."""
-    return _Walker(part, packages).run()
+    """Raises Problem or OSError."""
+    try:
+        return _Walker(part, packages).run()
+    except Error as error:  # an ignore file cannot be read
+        raise Problem(error.type, error.detail, remedy=error.remedy) from None
 
 
 class _Walker:
@@ -59,12 +67,15 @@ class _Walker:
         self._prefix = part.top + b"/"
         self._walk = Walk()
         self._waiting = [b""]
+        self._rules: dict[bytes, IgnoreRules] = {}
+        """Those of the waiting folders, without a folder's own ignore file."""
 
     def run(self) -> Walk:
         walk = self._walk
         if self._part.kind is PartKind.SETTINGS:
             databases = self._packages.list_databases()
             walk.plan.append((b"/", databases, sum_stamps(b"/", databases)))
+        self._begin()
         while self._waiting:
             with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
                 self._visit(self._waiting.pop())
@@ -74,9 +85,23 @@ class _Walker:
             self._add_mount_point(point)
         return walk
 
+    def _begin(self) -> None:
+        """What lies above the top holds, too. `PartCache` notices a folder that is closed later."""
+        top = self._part.top
+        above = list_ignore_files_above(top)
+        self._walk.plan.append((b"/", above, sum_stamps(b"/", above)))
+        rules = self._rules[b""] = load_ignore_rules(os.path.dirname(top))
+        if find_closed_folder(top):
+            self._walk.private.append(self._waiting.pop())
+        elif rules.judge(top, True) is Verdict.IGNORED:
+            self._walk.ignored.append(self._waiting.pop())
+
     def _visit(self, folder: bytes) -> None:
         location = self._prefix + folder
+        rules = self._rules.pop(folder)
         names = [b".", *os.listdir(location)]
+        if IGNORE_FILE.encode() in names:
+            rules = rules.enter(location[:-1])
         if self._part.kind is PartKind.STATE:
             names = self._choose_state(folder, names)
         total = 0
@@ -87,7 +112,7 @@ class _Walker:
                 if abs(time.time_ns() - status.st_ctime_ns) < _SETTLED_NS:
                     self._walk.is_settled = False
                 if name != b"." and is_valid_path(folder + name):
-                    self._add(folder + name, name, status)
+                    self._add(folder + name, name, status, rules)
                 # A link cannot change without its folder, and a visited folder is its own ".".
                 is_visited = self._waiting[-1:] == [folder + name + b"/"]
                 if b"." in names[:1] and (is_visited or stat.S_ISLNK(status.st_mode)):
@@ -103,13 +128,15 @@ class _Walker:
         below = (x.removeprefix(folder) for x in parts.GENERATED_STATE if x.startswith(folder))
         return sorted({path.partition(b"/")[0] for path in below})
 
-    def _add(self, path: bytes, name: bytes, status: os.stat_result) -> None:
-        needed = _PUBLIC_FOLDER if stat.S_ISDIR(status.st_mode) else stat.S_IROTH
-        if status.st_mode & needed != needed:
+    def _add(self, path: bytes, name: bytes, status: os.stat_result, rules: IgnoreRules) -> None:
+        is_folder = stat.S_ISDIR(status.st_mode)
+        if rules.patterns and rules.judge(self._prefix + path, is_folder) is Verdict.IGNORED:
+            self._walk.ignored.append(path)
+        elif not is_public(status):
             if self._is_of_installation(path):
                 self._walk.private.append(path)
-        elif stat.S_ISDIR(status.st_mode):
-            self._add_folder(path, name, status)
+        elif is_folder:
+            self._add_folder(path, name, status, rules)
         elif _GPU_DRIVER.fullmatch(name) and b"/stubs/" not in path:  # those only serve the linker
             return
         elif stat.S_ISLNK(status.st_mode):
@@ -124,7 +151,9 @@ class _Walker:
             return is_program(self._prefix + path)
         return self._part.kind is PartKind.INSTALLATION
 
-    def _add_folder(self, path: bytes, name: bytes, status: os.stat_result) -> None:
+    def _add_folder(
+        self, path: bytes, name: bytes, status: os.stat_result, rules: IgnoreRules
+    ) -> None:
         kind = self._part.kind
         if kind is PartKind.PROGRAMS:
             return
@@ -133,6 +162,12 @@ class _Walker:
                 self._walk.secret.append(path)
             if is_key_file(name) or judge_name(name) is Omission.VERSION_CONTROL:
                 return
+        location = self._prefix + path
+        is_screened = kind is not PartKind.SETTINGS  # there, only packages' files go anyway
+        is_screened = is_screened and rules.judge(location, True) is not Verdict.FORCED
+        if is_screened and is_private_folder(location, self._packages):
+            self._walk.secret.append(path)
+            return
         if self._stays_empty(path):
             self._walk.entries[path] = Entry(path, Kind.FOLDER)
             return
@@ -141,6 +176,7 @@ class _Walker:
         modified_ns = max(0, status.st_mtime_ns) if is_timed else 0
         self._walk.entries[path] = Entry(path, Kind.FOLDER, modified_ns=modified_ns)
         self._waiting.append(path + b"/")
+        self._rules[path + b"/"] = rules
 
     def _stays_empty(self, path: bytes) -> bool:
         """Such a folder remains, since a mount may go there."""
@@ -165,7 +201,7 @@ class _Walker:
             return True
         if self._packages.has_setting(location) and status.st_size <= _SETTING_BYTES_MAX:
             with open(os.open(location, READ_FLAGS), "rb") as file:
-                if self._packages.is_unmodified(location, file.read(_SETTING_BYTES_MAX)):
+                if self._packages.is_unchanged(location, file):
                     return True
             self._walk.edited.append(path)
             return False

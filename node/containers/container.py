@@ -18,6 +18,7 @@ from node.containers.bubblewrap import Bubblewrap
 from node.containers.cores import CpuLease
 from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
+from node.containers.owners_files import OWNERS_FILES
 from node.containers.ports import Ports
 from node.containers.processes import Processes
 from node.containers.script import PROXY_PORT
@@ -353,6 +354,8 @@ async def open_container(
     Call `Container.wait` at once. After the block all processes are dead, and the scratch folder
     and the mount points in the buyer's folder are removed. Raises RunFailed.
     """
+    if spec.has_host_system:  # the first survey of a large system may outlast a start's limit
+        await trio.to_thread.run_sync(OWNERS_FILES.survey, abandon_on_cancel=True)
     async with AsyncExitStack() as stack:
         try:
             with trio.fail_after(START_SECONDS_MAX):

@@ -36,7 +36,7 @@ def read_host_etc() -> HostEtc:
 @lru_cache(1)
 def _read(_second: int) -> HostEtc:
     etc = HostEtc({}, [])
-    for path in _list_public_entries():
+    for path in list_public_entries():
         target = os.path.realpath(path)
         # Fedora has hundreds of links to authorities, and links are cheaper than mounts.
         if os.path.islink(path) and (is_system_path(target) or is_within(target, _AUTHORITIES)):
@@ -49,6 +49,6 @@ def _read(_second: int) -> HostEtc:
     return etc
 
 
-def _list_public_entries() -> list[str]:
-    paths = [path for pattern in _PATTERNS.split() for path in glob.glob(f"/etc/{pattern}")]
+def list_public_entries(root: str = "") -> list[str]:
+    paths = [path for pattern in _PATTERNS.split() for path in glob.glob(f"{root}/etc/{pattern}")]
     return [x for x in paths if os.path.exists(x) and os.stat(x).st_mode & stat.S_IROTH]

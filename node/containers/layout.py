@@ -23,6 +23,7 @@ from node.containers.cores import render_cpu_files
 from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
+from node.containers.owners_files import OWNERS_FILES
 from node.containers.script import USER, render_start_script
 from node.containers.spec import (
     START_SCRIPT,
@@ -129,7 +130,13 @@ class Layout:
         """Returns the folders that must be hidden in it."""
         self._show((*SYSTEM_FOLDERS, *PUBLIC_STATE))
         self._add_etc()
-        return [x for x in HIDDEN_FOLDERS if os.path.isdir(x) and os.path.realpath(x) == x]
+        granted = [str(mount.source.resolve()) for mount in self._spec.granted_folders]
+        owners = [x for x in OWNERS_FILES.hidden if not is_within(x, *granted)]
+        for path in owners:
+            if os.path.lexists(path) and not os.path.isdir(path):
+                self.options += ["--ro-bind", os.devnull, path]  # unlike --dev-bind, unreadable
+        folders = [*(x for x in HIDDEN_FOLDERS if not is_within(x, *owners)), *owners]
+        return [x for x in folders if os.path.isdir(x) and os.path.realpath(x) == x]
 
     def _add_image(self, tree: Tree) -> None:
         source, system = self._spec.image, self._spec.system

@@ -9,6 +9,7 @@ from typing import NamedTuple, Protocol
 from econode.formats.commands.container_paths import HOME, is_system_path
 from econode.formats.commands.messages import Account
 from node.containers.fuse import FuseServer
+from node.containers.owners_files import OWNERS_FILES
 from node.containers.trees import DiskTree, Tree
 from node.machine.priority import Priority
 from node.native.confinement import NOBODY
@@ -180,4 +181,5 @@ def has_program(name: str) -> bool:
         if get_container_uid_gid()
         else os.access(name, os.X_OK)
     )
-    return bool(is_runnable) and is_system_path(os.path.realpath(name))
+    real = os.path.realpath(name)
+    return bool(is_runnable) and is_system_path(real) and not OWNERS_FILES.is_hidden(real)

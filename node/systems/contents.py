@@ -20,6 +20,7 @@ from econode.formats.commands.system_messages import BLOCK_BYTES
 from econode.machine.syncing import sync_path
 from identity.errors import InvalidSchema
 from node.containers.layout import PUBLIC_STATE
+from node.containers.owners_files import OWNERS_FILES
 from node.native import folders
 from node.native.confinement import call_libc
 from node.systems.listing import name_content
@@ -177,7 +178,7 @@ def _open_shown(path: str, size: int) -> int | None:
     """Open a file of this size, unless that would tell a buyer what its containers cannot see."""
     folder, name = os.path.split(path)
     with suppress(OSError):
-        if real := _find_shown_folder(folder):
+        if (real := _find_shown_folder(folder)) and not OWNERS_FILES.is_hidden(f"{real}/{name}"):
             status = os.lstat(f"{real}/{name}")
             is_public = stat.S_ISREG(status.st_mode) and status.st_mode & stat.S_IROTH
             if is_public and status.st_size == size:

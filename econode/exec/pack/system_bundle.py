@@ -22,6 +22,7 @@ from econode.formats.commands.system_messages import (
 )
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
+from econode.system.barriers import find_closed_folder
 from econode.system.listings import PartCache, Summary
 from econode.system.parts import Part, list_base_parts, list_root_links
 from econode.system.reading import ListedPart
@@ -81,11 +82,10 @@ class SystemBundle:
         """If a program of an installation stays, the PATH may lead to another of its name."""
         for part in parts:
             summary = self._listed[part].summary
-            for path in (part.top + b"/" + x for x in (*summary.withheld, *summary.private)):
+            for name in (*summary.withheld, *summary.private, *summary.ignored):
+                path = (part.top + b"/" + name).rstrip(b"/")
                 if needed := next((x for x in use.programs if is_within(x, path)), None):
-                    raise _explain_staying(
-                        needed, path, path[len(part.top) + 1 :] in summary.private
-                    )
+                    raise _explain_staying(needed, path, name, summary)
                 self._name_shadowed(path, folders)
         for folder in use.found.list_unusable():
             self._name_shadowed(folder, [folder])
@@ -158,11 +158,18 @@ class SystemBundle:
             )
 
 
-def _explain_staying(program: bytes, path: bytes, is_private: bool) -> Problem:
-    cause = "not every user may read" if is_private else "a secret may be in"
+def _explain_staying(program: bytes, path: bytes, name: bytes, summary: Summary) -> Problem:
+    cause = "a secret may be in"
     remedy = f"put !NAME into a file {IGNORE_FILE} beside it"
-    if is_private:
-        remedy = "make its installation readable, by `chmod -R o+rX`"
+    if name in summary.ignored:
+        cause, remedy = f"{IGNORE_FILE} names", "take it out of that file"
+    elif name in summary.private:
+        cause, remedy = (
+            "not every user may read",
+            "make its installation readable, by `chmod -R o+rX`",
+        )
+        if not name and (closed := find_closed_folder(path)) != path:
+            path, remedy = closed, "let others pass through that folder, by `chmod o+x`"
     return Problem(
         "invalid-environment",
         f"{os.fsdecode(program)} cannot go with your system, since {cause} {os.fsdecode(path)}",

@@ -48,7 +48,8 @@ def list_names(part, kind=Kind.FILE):
 
 
 @pytest.fixture
-def root(tmp_path):
+def root(tmp_path, monkeypatch):
+    monkeypatch.setenv("HOME", str(tmp_path))  # any other closed folder would keep all at home
     umask = os.umask(0o022)
     yield tmp_path / "root"
     os.umask(umask)

@@ -9,6 +9,7 @@ from econode.exec.display import Display, Meter
 from econode.exec.pack.question import describe_files
 from econode.exec.place.system_answers import BASE, read_answers
 from econode.folders.consent import Consent
+from econode.project.filtering import Omission
 from econode.system.installations import Installations
 from econode.system.listings import PartCache, Summary
 from econode.system.packages import Packages
@@ -48,6 +49,9 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
             f"stays  {top}/{os.fsdecode(x)}: it may hold a secret" for x in summary.withheld
         )
         yield from (f"stays  {top}/{os.fsdecode(x)}: not all may read it" for x in summary.private)
+        yield from (
+            f"stays  {top}/{os.fsdecode(x)}: {Omission.IGNORED.value}" for x in summary.ignored
+        )
     for folder in installations.list_unusable():
         yield f"stays  {os.fsdecode(folder)}: its programs need a version manager, store or service"
     yield "stays  the GPU's driver, the kernel's modules, manuals, /usr/src and the rest of /etc"
