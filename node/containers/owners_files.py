@@ -8,6 +8,7 @@ owns. A folder is read again only if a stamp in it has changed.
 import os
 import re
 import stat
+import sys
 import threading
 import time
 from collections import Counter
@@ -188,6 +189,8 @@ class OwnersFiles:
         return next(has) and any(has)
 
     def _has_private_name(self, location: bytes) -> bool:
+        if is_within(os.path.realpath(sys.base_prefix), os.fsdecode(location)):
+            return False  # guests' Python may be the node's, in a folder such as `.pyenv`
         name = os.path.basename(location)
         if judge_name(name) is Omission.VERSION_CONTROL or (name[:1] == b"." and is_key_file(name)):
             return True

@@ -11,6 +11,7 @@ from econode.exec.describe.options import Options
 from econode.exec.pack.environment import _pack_site
 from econode.exec.pack.includes import read_time_zone
 from econode.folders.baseline import note_abandoned, note_unfetched
+from econode.folders.consent import Consent
 from econode.folders.scanning import scan_project
 from econode.folders.scope import Scope
 from econode.folders.surveying import preview_project
@@ -123,6 +124,29 @@ def test_a_projects_settings_reach_outside_only_after_a_question(tmp_path, name)
     trip.send(within="sub")
     assert bytes(trip.home.parent / "set/1") in trip.job.shipment.scan.included
     assert trip.job.shipment.baseline.terms.outputs == [b"out/"]
+
+
+@pytest.mark.parametrize("making", ["git init -q vendor/tool", "true"])
+def test_settings_borrow_no_yes_of_the_project_that_they_name_as_root(tmp_path, making):
+    trip = Trip(tmp_path, f"mkdir -p sub vendor/tool ../set; touch top.csv ../set/1; {making}")
+    (trip.home / "econode.toml").write_text('root = "."\ninclude = ["../set"]')
+    (trip.home / "sub/econode.toml").write_text('root = ".."')
+    trip.screen.answer = "y"
+    trip.send()
+    assert "top.csv" in trip.list_sent(within="sub")
+    trip.screen.answer = ""
+    assert "top.csv" in trip.list_sent(within="sub")
+    tool = trip.home / "vendor/tool"
+    (tool / "econode.toml").write_text('root = "../.."\ninclude = ["../../../set"]')
+    assert trip.list_sent(within="vendor/tool") == ["econode.toml"]
+    assert not trip.job.shipment.scan.included
+    consent = Consent(bytes(tool))
+    assert (consent.project, consent.list_roots()) == (bytes(tool), [str(tool)])
+
+
+def test_settings_that_name_their_own_repository_share_its_answers(tmp_path):
+    trip = Trip(tmp_path, "git init -q .; mkdir sub; echo 'root = \"..\"' > sub/econode.toml")
+    assert Consent(bytes(trip.home / "sub")).project == bytes(trip.home)
 
 
 @pytest.mark.parametrize(

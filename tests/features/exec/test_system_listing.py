@@ -1,5 +1,6 @@
 """What the listing of a system admits, and what a seller can get of it."""
 
+import base64
 import gzip
 import hashlib
 import os
@@ -21,6 +22,7 @@ from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 from econode.system.reading import ListedPart
 from tests.features.exec.home_system import TOKEN
+from tests.features.exec.trips import Trip
 from tests.waiting import wait_until
 
 PASSWORD = 'password = "Tr0ub4dor3x"\n'
@@ -36,6 +38,15 @@ def write(top, files, mode=0o644):
 
 def md5(text):
     return hashlib.md5(text.encode()).hexdigest()
+
+
+def record(name, files, is_own=False):
+    """The metadata that pip leaves for a package with these files."""
+    digests = (hashlib.sha256(text.encode()).digest() for text in files.values())
+    encoded = (base64.urlsafe_b64encode(digest).decode().rstrip("=") for digest in digests)
+    rows = "".join(f"{path},sha256={x},1\n" for path, x in zip(files, encoded, strict=True))
+    origin = '{"url": "file:///home/ann/own", "dir_info": {}}' if is_own else ""
+    return {f"{name}-1.dist-info/RECORD": rows, f"{name}-1.dist-info/direct_url.json": origin}
 
 
 def list_part(root, name, kind):
@@ -125,12 +136,18 @@ def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
 
 def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
     monkeypatch.setenv("LAB_TOKEN", "correct-horse-battery")
-    goes = {"lib/login.py": PASSWORD, "README.md": PASSWORD, "lib/a.so": f"\x7fELF{TOKEN}"}
+    goes = dict.fromkeys(("lib/python3.12/secrets.py", "lib/node_modules/a/README.md"), PASSWORD)
+    goes |= {"lib/a.so": f"\x7fELF {PASSWORD}", "lib/a.rlib": f"!<arch>\n {TOKEN}"}
+    goes |= {"lib/node_modules/.bin/a": "x", "include/credentials/a.h": "x", ".keep": ""}
+    goes["lib/cacert.pem"] = "-----BEGIN CERTIFICATE-----\n"
     goes |= {"lib/stubs/libcuda.so": "stub", "forced/key.txt": TOKEN}
     goes["forced/.econodeignore"] = "!key.txt\n"
     stays = {
         "bin/login.py": PASSWORD,
         "lib/key.py": TOKEN,
+        "lib/ruby/key.rb": TOKEN,
+        "lib/login.py": PASSWORD,
+        "lib/c.so": f"\x7fELF\0{TOKEN}\0",
         "lib/b.so": "\x7fELFcorrect-horse-battery",
     }
     stays |= {"run.sh": PASSWORD, ".env": "A=1", "utf16.txt": TOKEN.encode("utf-16")}
@@ -143,6 +160,68 @@ def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
     part = list_part(root, "tool", PartKind.INSTALLATION)
     assert list_names(part) == goes.keys()
     assert set(map(os.fsdecode, part.summary.withheld)) == stays.keys()
+
+
+def test_what_a_project_keeps_at_home_stays_in_an_installation(root, tmp_path):
+    names = "master.key api.token password.txt credentials secrets.yaml secrets.py .settings"
+    names += " secrets/database .config/tool/hosts"
+    secret = dict.fromkeys(names.split(), "plain")
+    secret |= dict.fromkeys(("terraform.tfvars", "lib/db.py", "README.md"), PASSWORD)
+    secret["pip.conf"] = "index-url = https://TrkWmzQp481q@pypi.lab/simple"
+    secret["bin/copy"] = f"{SCRIPT}sshpass -p sunshine scp a b:"
+    trip = Trip(tmp_path)
+    for top in (root / "tool", trip.home):
+        write(top, secret | {"bin/tool": SCRIPT})
+    assert list_names(list_part(root, "tool", PartKind.INSTALLATION)) == {"bin/tool"}
+    assert secret.keys().isdisjoint(trip.list_sent())
+
+
+def test_a_packages_file_goes_only_while_it_is_unchanged(root):
+    shipped = dict.fromkeys(("usr/share/a/sample.key", "usr/share/a/b", "usr/lib/ruby/c.rb"), TOKEN)
+    edited = {"usr/share/a/b": f"{TOKEN}\n", "usr/lib/ruby/c.rb": PASSWORD}
+    sums = "".join(f"{md5(text)}  {name}\n" for name, text in shipped.items())
+    write(root, shipped | edited | {"var/lib/dpkg/info/a.md5sums": sums})
+    site = root / "usr/lib/python3/dist-packages"
+    write(site, {"same.py": TOKEN, "edited.py": PASSWORD, "own.py": PASSWORD})
+    write(site, record("a", {"same.py": TOKEN, "edited.py": ""}))
+    write(site, record("own", {"own.py": PASSWORD}, is_own=True))
+    withheld = list_part(root, "usr", PartKind.PACKAGED).summary.withheld
+    assert set(map(os.path.basename, withheld)) == {b"b", b"c.rb", b"edited.py", b"own.py"}
+
+
+BARRIERS = {
+    "closed top": lambda root: (root / "work/tool").chmod(0o700),
+    "closed above": lambda root: (root / "work").chmod(0o750),
+    "closed within": lambda root: (root / "work/tool/lib").chmod(0o700),
+    "ignored top": lambda root: write(root, {".econodeignore": "tool/"}),
+    "ignored above": lambda root: write(root, {"work/.econodeignore": "/tool/lib/*.csv"}),
+    "ignored within": lambda root: write(root, {"work/tool/.econodeignore": "*.csv"}),
+}
+
+
+@pytest.mark.parametrize("barrier", BARRIERS)
+def test_closed_folders_and_ignore_files_hold_from_the_next_run(root, barrier):
+    write(root, {"work/tool/lib/salaries.csv": "ann,72000"})
+
+    def list_settled():
+        part = list_part(root, "work/tool", PartKind.INSTALLATION)
+        return part if part.cache.find_current() == part.summary else None
+
+    wait_until(list_settled, "a listing whose files are not brand new", 30)
+    before = list_settled()
+    assert list_names(before) == {"lib/salaries.csv"}
+    BARRIERS[barrier](root)
+    assert PartCache(before.cache.part).find_current() is None
+    after = list_part(root, "work/tool", PartKind.INSTALLATION)
+    assert "lib/salaries.csv" not in list_names(after)
+    assert after.summary.private or after.summary.ignored
+
+
+def test_a_folder_that_tools_close_keeps_no_installation_at_home(root, tmp_path):
+    write(tmp_path, {".local/share/tool/bin/tool": SCRIPT})
+    for name in (".local", ".local/share"):
+        (tmp_path / name).chmod(0o700)
+    assert list_names(list_part(tmp_path, ".local/share/tool", PartKind.INSTALLATION))
 
 
 @pytest.mark.parametrize("manager", ["dpkg", "ucf", "pacman", "rpm"])

@@ -42,12 +42,14 @@ TOKEN_FORMS = [
     *("api_key: §", 'token = "§"', '{"accessToken": "§"}', "export WANDB_KEY=§", "pass = §"),
     *('os.environ["API_KEY"] = "§"', 'API_KEY: str = "§"', "<apiKey>§</apiKey>", "/?apikey=§&a=1"),
     *("Authorization: Basic §", "Bearer §", '{"auth": "§"}', "hooks.slack.com/services/§/§"),
+    "git clone https://§@git.lab/a",
 ]
 PASSWORD_FORMS = [
     *("[db]\npassword = §\n", "db:\n  password: §  # live\n", '{"password": "§"}', "DB_PASS=§"),
     *('connect(password="§")', "<password>§</password>", '<add key="Password" value="§"/>'),
     *("Server=db;Pwd=§;", "redis://:§@db", "curl -u ann:§ db", "machine db login ann password §"),
     *("name,password\nann,§\n", '"password";"name"\r\n"§";"ann"', "SECRET_KEY = '§'"),
+    *("sshpass -p '§' ssh db", "mysqldump -u ann -p§ shop"),
 ]
 ORDINARY = [
     *("", "\n", '{"password": 20786, "secret": 3595}', '{"eos_token": "<|end_of_sentence|>"}'),
@@ -60,6 +62,7 @@ ORDINARY = [
     *('"generate-password": "^1.7.1"', '"has-secret": ">=2.0 <3"', '"no-password": "workspace:*"'),
     *("PWD=`pwd`", 'PWD="$(cd ..; pwd)"', "-v $PWD:/src2", "password = ./private/word"),
     *('login(password="hunter2")', "amqp://guest:guest@mq", "POSTGRES_PASSWORD: postgres"),
+    *("ssh://git@git.lab/a", "mysql -u ann -p shop", "sshpass -p $WORD", "secret = $insta::secret"),
 ]
 RECORDS = {
     "hashes": lambda i: f"{i},{draw(40, HEX, i)}",
