@@ -10,6 +10,8 @@ from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
 from node.features.calls.calls import stored_calls
+from node.features.calls.calls.buyer import Buyer
+from node.features.calls.calls.seller import Seller
 from node.features.pooling.runs import attempt, cover
 from node.features.pooling.runs.cover import COVERED_MS, RunCover
 from node.features.pooling.runs.records import RunRecord
@@ -86,6 +88,28 @@ async def test_a_restart_hands_out_no_unpaid_result(lab, autojump_clock):
     await pass_time(70)
     await lab.crash("m1", 1)
     assert (lab.get_run(1).state, lab.get_run(1).is_paid()) == (RunState.ENDED, False)
+
+
+@pytest.mark.parametrize("has_payment_arrived", [True, False])
+async def test_a_last_payment_that_the_record_misses_still_counts(
+    lab, has_payment_arrived, autojump_clock
+):
+    seller = lab.sim.nodes["m1"].services[Seller]
+    await lab.detach(1, 8, CORES)
+    # The seller stops between its bill and the buyer's answer, or just after that answer.
+    lab.sales._forget_if_released = lambda _: None
+    seller._handle_payment = (
+        seller.billing.apply_payment if has_payment_arrived else lambda *_: None
+    )
+    await lab.collect(1)
+    lab.sales.find(lab.get_run(1).buyer, lab.get_run(1).id).tick = lambda: None
+    await pass_time(3)
+    await lab.crash("m1", 1)
+    assert lab.get_run(1).is_paid() == has_payment_arrived
+    deals = lab.alice[Buyer].deals
+    deals.begin(deals.get(lab.sim.world.keys["m1"]))
+    await pass_time(5)
+    assert (lab.sales._sales, lab.get_run(1).is_paid()) == ({}, True)
 
 
 async def test_nothing_starts_in_a_pause_or_a_drain_and_a_withdrawn_run_never_does(

@@ -370,20 +370,27 @@ class Seller:
         """Drop the runs not in `wanted`, and credit payments that were lost with the last session.
 
         The buyer says which runs those were for. A run is dropped if the totals fall short of that
-        by more than one step of its time, which a crash of the buyer can cause.
+        by more than one step of its time, which a crash of the buyer can cause. The rest of the
+        payments was for the runs that it has released since: their files may still be unfetched.
         """
         paid_by_run = {entry.run: entry.paid for entry in wanted}
         backing = newly_signed + customer.unconfirmed
         customer.unconfirmed = unpaid = 0
-        for run in list(customer.runs.values()):
-            claimed = max(0, min(paid_by_run.get(run.id, 0), run.billed) - run.paid)
+        released = [run for run in customer.runs.values() if run.id not in paid_by_run]
+        for run in [run for run in customer.runs.values() if run.id in paid_by_run]:
+            claimed = max(0, min(paid_by_run[run.id], run.billed) - run.paid)
             step = run.rates.compute_price(run.input_bytes, UNSIGNED_MS_MAX)
             run.forgiven += max(0, claimed - max(0, backing))
-            if run.id not in paid_by_run or run.forgiven > step:
+            if run.forgiven > step:
                 unpaid += self._runs.drop(run)
             else:
                 run.paid += claimed
                 backing -= claimed
+        for run in sorted(released, key=SoldRun.count_unpaid):
+            credited = max(0, min(backing, run.count_unpaid()))
+            run.paid += credited
+            backing -= credited
+            unpaid += self._runs.drop(run)
         self.billing.note_loss(customer.buyer, unpaid - backing)
 
     def _end_session(self, buyer: bytes, reason: str = "") -> None:

@@ -58,7 +58,20 @@ class StoredCall:
         """Whether signed payments cover nearly all the time so far."""
         # The ceiling does not count here, since a buyer can lower it as it cancels.
         _, run_ms = self._work.count_units()
-        return self._run.paid >= self._run.rates.per_output * (run_ms - self._unsigned_ms_max)
+        due = self._run.rates.per_output * (run_ms - self._unsigned_ms_max) - self._run.paid
+        return due <= 0 or due <= self._count_own_unconfirmed()
+
+    def _count_own_unconfirmed(self) -> int:
+        """The part of the unconfirmed payments that no other run of the buyer needs.
+
+        The last payment before a stop often comes after the record was stored. The buyer is then
+        done with the call, and may never begin the session that would confirm it.
+        """
+        customer = self._run.customer
+        if not customer.unconfirmed:
+            return 0
+        others = (run for run in customer.runs.values() if run is not self._run)
+        return customer.unconfirmed - sum(run.count_unpaid() for run in others)
 
     def set_pace(self, pace: float) -> None:
         """Note that a real second can cost so many billed ones. A high rate that is never reached

@@ -74,6 +74,7 @@ _LOG_TIMEOUT_SECONDS = 3.0
 _NO_LIMIT_MS = 366 * 86_400_000
 """Stands for the longest time limit that the line can express, which is only 49 days."""
 _NOTED_REQUEST_BYTES_MAX = 100
+_WITHHELD_BYTES_MAX = 1_000
 _INTERRUPT_SECONDS = 120.0
 """A command that lives on for this long has survived Ctrl-C, as a debugger does."""
 
@@ -314,7 +315,11 @@ class CommandPurchases:
         self._node.dial("commands", self._asked_at)
         ask = partial(self._node.services[Channel].ask, seller, job.record.id, request)
         if not self._is_release_of_collected(job, request):
-            return await ask()
+            response = await ask()
+            if _is_withheld(response):
+                # A seller that stopped may have missed the last payment. A session repeats it.
+                self._buyer.deals.begin(self._buyer.deals.get(seller))
+            return response
         with trio.move_on_after(_LOG_TIMEOUT_SECONDS), suppress(Problem):
             return await ask()
         return messages.encode(Done())  # its seller is off, and deletes the run in two weeks
@@ -382,6 +387,13 @@ def _decode_order(data: bytes) -> tuple[Head, Order]:
         return head, messages.decode(item, Order)
     except (InvalidPack, InvalidBytes, ValueError) as error:
         raise Problem("invalid-request", f"the order cannot be read: {error}") from None
+
+
+def _is_withheld(response: bytes) -> bool:
+    if len(response) <= _WITHHELD_BYTES_MAX:
+        with suppress(InvalidBytes):  # it is another response
+            return bool(messages.decode(response, Progress).is_withheld)
+    return False
 
 
 def _decode_outcome(pieces: list[bytes]) -> Outcome:
