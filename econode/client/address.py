@@ -12,6 +12,8 @@ from econode.errors import Error, NotRunning
 from econode.plain_text import NotText, decode
 
 TOKEN_VARIABLE = "ECONODE_TOKEN"
+AGENT_MARK = "agent:"
+"""Before a bearer token, it asks the node to confine the request to that token's own work."""
 _FIRST_STEPS = "`econode join` (`econode up` founds a network, and `econode devnet` is a trial)"
 _LOOPBACK_FOR_WILDCARD = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 
@@ -42,10 +44,12 @@ class Place:
         """Return the node's current address. Raises NotRunning if no node runs in the home
         directory."""
         if self.url is not None:
-            return Address(self.url.rstrip("/"), self.token or _read_token(self.home / "api.token"))
+            return Address(
+                self.url.rstrip("/"), self.token or read_token_file(self.home / "api.token")
+            )
         info = _read_info(self.home)
         url = make_url(info["api_address"], info["api_port"])
-        return Address(url, self.token or _read_token(self.home / "api.token"), info["peer_id"])
+        return Address(url, self.token or read_token_file(self.home / "api.token"), info["peer_id"])
 
 
 def make_url(address: str, port: int) -> str:
@@ -99,7 +103,7 @@ def _read_info(home: Path) -> dict[str, Any]:
         raise Error("bad-home", detail, str(home), "restart the node") from None
 
 
-def _read_token(path: Path) -> str:
+def read_token_file(path: Path) -> str:
     try:
         return decode(path.read_bytes()).strip()
     except (OSError, NotText) as error:

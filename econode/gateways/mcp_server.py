@@ -43,8 +43,14 @@ T = TypeVar("T")
 PROGRESS = ("opened", "bidding", "working", "verifying", "accepted", "settled")
 
 SUBMIT_TIMEOUT_S = 30.0
+_AFTER_UPGRADE = "; if Econode was upgraded since the node's start, its owner must restart the node"
+"""A node of release 0.7.0 takes an agent's marked token for a wrong one."""
 
-Task = Annotated[str, Field(description="A task's id, or a unique prefix of the id.")]
+Task = Annotated[
+    str,
+    # The id becomes part of a URL, so other text could name another route.
+    Field(pattern=r"^[0-9a-fA-F]+(\.[0-9]+)?$", description="An id from delegate, or its prefix."),
+]
 Budget = Annotated[
     int | None, Field(description="The highest price in credits. Default: what agents ask.")
 ]
@@ -345,7 +351,8 @@ def _with_tool_errors(tool: Callable[P, Awaitable[T]]) -> Callable[P, Awaitable[
         try:
             return await tool(*arguments, **named)
         except Error as error:
-            raise ToolError(str(error)) from error
+            advice = _AFTER_UPGRADE if error.type == "unauthorised" else ""
+            raise ToolError(f"{error}{advice}") from error
 
     return explain
 

@@ -10,6 +10,7 @@ from urllib.parse import urlsplit
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from econode.client.address import AGENT_MARK
 from node.api.handlers.dashboard import is_file
 from node.api.handlers.mcp import PATH as MCP_PATH
 from node.api.rights import Gate
@@ -38,6 +39,7 @@ Each holds its input in memory, for a retry at another seller.
 RETRY_AFTER_S = 1
 ON_MODELS_PORT = "econode.on_models_port"
 """The key that marks the scope of a request to `[api] models_port`."""
+_AGENT_MARK = AGENT_MARK.encode()
 _LOCAL_HOSTS = frozenset({"127.0.0.1", "::1", "localhost"})
 
 
@@ -126,8 +128,10 @@ class Tokens:
         self.book = book
         self._gate = gate
 
-    def find(self, scope: Scope, headers: list[tuple[bytes, bytes]]) -> Grant | None:
-        """Return the grant of the request's token, or None for the owner's token.
+    def find(self, scope: Scope, headers: list[tuple[bytes, bytes]]) -> Asker | None:
+        """Return the request's token, or None for the owner's.
+
+        An agent never acts as the owner: for it, the owner's token stands for the kept one.
 
         Raises Problem if the request has no valid token, or its token may not use the route.
         """
@@ -139,19 +143,24 @@ class Tokens:
         scheme, _, token = values[0].partition(b" ")
         if scheme.lower() != b"bearer":
             raise unauthorised()
+        is_agent = token.startswith(_AGENT_MARK) and not hmac.compare_digest(token, self._owner)
+        if is_agent:
+            token = token.removeprefix(_AGENT_MARK)
         grant = None if hmac.compare_digest(token, self._owner) else self.book.find(token)
-        if grant is not None:
-            self._gate.check(scope, grant)
-        elif ON_MODELS_PORT in scope:
+        if grant is None and ON_MODELS_PORT in scope:
             raise Problem(
                 "not-allowed",
                 "the owner's token is not accepted on the port for models",
                 remedy="make another: econode token new NAME --may models --spend 500/day",
                 status=403,
             )
+        if grant is None and is_agent:
+            grant = self.book.find_kept()
+        if grant is not None:
+            self._gate.check(scope, grant)
         if scope["path"].startswith(MODEL_APIS):
             self._check_origin(dict(headers).get(b"origin", b"").decode("latin-1"), grant)
-        return grant
+        return None if grant is None else Asker(self.book, grant, is_agent)
 
     def _check_origin(self, origin: str, grant: Grant | None) -> None:
         """Raise Problem for a web page whose origin another token allows, but this one does not.
@@ -204,11 +213,11 @@ class Guard:
             )
             return
         try:
-            grant, lane = self.admit(scope)
+            asker, lane = self.admit(scope)
         except Problem as problem:
             await send_problem(send, problem)
             return
-        context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
+        context_token = ASKER.set(asker)
         lane.in_flight += 1
         try:
             await self._forward(scope, receive, send, lane)
@@ -226,11 +235,11 @@ class Guard:
         The socket counts as a request in flight while it is open.
         """
         try:
-            grant, lane = self.admit({**_ignore_upgrade(scope), "method": method})
+            asker, lane = self.admit({**_ignore_upgrade(scope), "method": method})
         except Problem as problem:
             await send_problem(_adapt_websocket_send(send), problem)
             return
-        context_token = ASKER.set(None if grant is None else Asker(self._tokens.book, grant))
+        context_token = ASKER.set(asker)
         lane.in_flight += 1
         try:
             await serve(scope, receive, send)
@@ -240,12 +249,12 @@ class Guard:
             lane.in_flight -= 1
             ASKER.reset(context_token)
 
-    def admit(self, scope: Scope) -> tuple[Grant | None, Lane]:
-        """Return a request's grant and lane. Raises Problem if the request is not allowed."""
-        grant = self._check(scope)
-        lane = self._get_lane(scope, grant)
+    def admit(self, scope: Scope) -> tuple[Asker | None, Lane]:
+        """Return a request's token and lane. Raises Problem if the request is not allowed."""
+        asker = self._check(scope)
+        lane = self._get_lane(scope, asker.grant if asker else None)
         lane.check_rate(scope["method"])
-        return grant, lane
+        return asker, lane
 
     def _get_lane(self, scope: Scope, grant: Grant | None) -> Lane:
         name: str | int
@@ -288,8 +297,8 @@ class Guard:
         else:
             await self._app(scope, receive_bounded, send)
 
-    def _check(self, scope: Scope) -> Grant | None:
-        """Check the Host header, token and sizes, and return the token's grant. Raises Problem.
+    def _check(self, scope: Scope) -> Asker | None:
+        """Check the Host header, token and sizes, and return the token. Raises Problem.
 
         Returns None for the owner's token, and for a request that needs no token.
         """
@@ -306,7 +315,7 @@ class Guard:
                 remedy=self._hosts.describe(),
                 status=421,
             )
-        grant = None if _needs_no_token(scope) else self._tokens.find(scope, headers)
+        asker = None if _needs_no_token(scope) else self._tokens.find(scope, headers)
         if len(scope["raw_path"]) + len(scope["query_string"]) > TARGET_BYTES_MAX:
             detail = (
                 "the request's URL is too long: path and query may have at most"
@@ -317,7 +326,7 @@ class Guard:
         lengths = [value for name, value in headers if name == b"content-length"]
         if any(not value.isdigit() or int(value) > limit for value in lengths):
             raise _too_large(limit)
-        return grant
+        return asker
 
 
 def _is_small_call(scope: Scope) -> bool:

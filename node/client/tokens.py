@@ -25,6 +25,13 @@ class TokenClient:
         order |= {"duration_ms": duration_ms}
         return self._client.call(routes.MAKE_TOKEN, order | {"spaces": spaces, "origins": origins})
 
+    def set_kept(
+        self, limit: int | None, period: str | None, spaces: tuple[str, ...], allow: bool
+    ) -> service.TokenMade:
+        order = {"name": service.KEPT_NAME, "may": "trade", "limit": limit, "period": period}
+        kept = "allow" if allow else "change"
+        return self._client.call(routes.MAKE_TOKEN, order | {"spaces": spaces, "kept": kept})
+
     def list(self) -> service.Tokens:
         return self._client.call_pages(routes.TOKENS, "tokens")
 

@@ -20,14 +20,14 @@ from pathlib import Path
 import trio
 
 from node.feature import Cut
-from node.grants.records import Grant, Hold
+from node.grants.records import KEPT_ID, Grant, Hold
 from node.grants.store import Changes, GrantStore, HoldKey
 from node.grants.words import explain_end, explain_limit, unauthorised
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms
 from node.machine.disk_words import explain
 from node.problem import Problem, not_found
-from node.schemas.tokens import TokenOrder
+from node.schemas.tokens import KEPT_NAME, TokenOrder
 
 logger = logging.getLogger("econode.grants")
 
@@ -40,6 +40,10 @@ GRANTS_MAX = 64
 """The most unrevoked tokens at once."""
 REVOKED_MAX = 256
 """The most revoked tokens that are remembered, so that their users learn why they fail."""
+
+KEPT_DAILY_LIMIT = 50_000
+"""The credits that the kept token may spend in a day, until the owner sets another limit. At the
+usual price that is a working day on 16 cores, or a hundredth of a founder's credits."""
 
 USED_MS = 60_000
 """The precision of a token's stored time of last use."""
@@ -77,13 +81,52 @@ class GrantBook:
     def find(self, secret: bytes) -> Grant:
         """The valid token with this secret. Raises Problem with status 401."""
         digest = hashlib.sha256(secret).digest()
-        now_ms = read_clock_ms()
         matches = [
             grant for grant in self._grants.values() if hmac.compare_digest(grant.digest, digest)
         ]
         if not matches:
             raise unauthorised()
-        grant = matches[0]
+        return self._use(matches[0])
+
+    def find_kept(self) -> Grant:
+        """The token for agents that were given none. Raises Problem if the owner has revoked it."""
+        return self._use(self._ensure_kept())
+
+    def _ensure_kept(self) -> Grant:
+        if KEPT_ID not in self._grants:
+            now_ms = read_clock_ms()
+            self._grants[KEPT_ID] = Grant(
+                id=KEPT_ID,
+                name=KEPT_NAME,
+                digest=secrets.token_bytes(SECRET_BYTES),  # so no secret opens it
+                may="trade",
+                limit=KEPT_DAILY_LIMIT,
+                period="day",
+                created_ms=now_ms,
+                expires_ms=None,
+                began_ms=now_ms,
+            )
+            self._changed_grant_ids.add(KEPT_ID)
+        return self._grants[KEPT_ID]
+
+    async def set_kept(self, order: TokenOrder) -> Grant:
+        """Change the kept token. Raises Problem."""
+        grant = self._ensure_kept()
+        if grant.revoked_ms is not None and order.kept != "allow":
+            detail = f"the API token {KEPT_NAME!r} is revoked"
+            remedy = "allow it again: econode token mcp --allow"
+            raise Problem("token-revoked", detail, remedy=remedy, status=409)
+        grant.begin_period(read_clock_ms())
+        if order.limit is not None:
+            grant.limit, grant.period = order.limit, order.period
+        grant.spaces = order.spaces
+        grant.revoked_ms = None
+        self._changed_grant_ids.add(KEPT_ID)
+        await self.flush()
+        return grant
+
+    def _use(self, grant: Grant) -> Grant:
+        now_ms = read_clock_ms()
         self.check(grant, now_ms)
         if now_ms - (grant.used_ms or 0) > USED_MS:
             self._changed_grant_ids.add(grant.id)
@@ -131,6 +174,10 @@ class GrantBook:
         now_ms = read_clock_ms()
         unrevoked = self.list()
         namesakes = [grant for grant in unrevoked if grant.name == order.name]
+        if order.name == KEPT_NAME:
+            detail = f"the name {KEPT_NAME!r} belongs to the token that the node keeps for MCP"
+            remedy = "give another name, or change that token: econode token mcp"
+            raise Problem("name-taken", detail, where="name", remedy=remedy, status=409)
         if namesakes and not namesakes[0].has_expired(now_ms):
             raise Problem(
                 "name-taken",
@@ -202,7 +249,7 @@ class GrantBook:
         revoked = [other for other in self._grants.values() if other.revoked_ms is not None]
         with_holds = {hold.grant for holds in self.holds.values() for hold in holds}
         for old in revoked[:-REVOKED_MAX]:
-            if old.id not in with_holds:
+            if old.id not in with_holds and not old.is_kept:  # that one would be made anew
                 del self._grants[old.id]
                 self._changed_grant_ids.add(old.id)
 
@@ -285,6 +332,11 @@ class GrantBook:
         grant.reserved -= hold.most
         grant.spent += min(max(cost, 0), hold.most)
         self._changed_grant_ids.add(grant.id)
+
+    async def find_maker(self, task: bytes) -> int | None:
+        """The id of the token that submitted a task, also of an ended one. Raises Problem."""
+        async with self._write_lock:  # the database takes one caller at a time
+            return await trio.to_thread.run_sync(self._store.read_maker, task)
 
     def _mark_changed(self, hold: Hold) -> None:
         self._changed_holds.add((hold.operation, hold.item))

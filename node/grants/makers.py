@@ -2,16 +2,17 @@
 
 The owner's token may change all. The holds (a token's reservations of credits) record who began
 each: a hold is on disk before its operation is sent, and stays until its subject has ended.
+An agent may not even read a task that its token did not begin.
 """
 
 from contextlib import suppress
 
 from identity.errors import InvalidBytes
 from node.grants.book import GrantBook
-from node.grants.purse import ASKER
+from node.grants.purse import ASKER, get_agent
 from node.grants.records import Kind
 from node.grants.settler import NOTES_MAX
-from node.grants.words import explain_foreign
+from node.grants.words import explain_foreign, explain_unreached
 from node.ledger import funding_notes
 from node.place import Place
 
@@ -31,6 +32,17 @@ async def check_tasks(place: Place, tasks: list[bytes]) -> None:
         makers |= await _list_funders(asker.book, place)
     for task in tasks:
         check_maker(makers.get(task), f"task {task.hex()[:16]}")
+
+
+async def check_agent_reaches(place: Place, task: bytes) -> None:
+    """Raise Problem if the request is an agent's, and its token did not submit the task."""
+    if (agent := get_agent()) is None:
+        return
+    maker = await agent.book.find_maker(task)
+    if maker is None:  # its hold is not on disk, or comes from an earlier release
+        maker = _list_makers(agent.book, place, "task", {task}).get(task)
+    if maker != agent.grant.id:
+        raise explain_unreached("task", task.hex()[:16])
 
 
 def check_auction(place: Place, auction: bytes, *, is_opener: bool) -> None:

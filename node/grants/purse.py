@@ -32,10 +32,19 @@ class Asker(NamedTuple):
 
     book: GrantBook
     grant: Grant
+    is_agent: bool = False
+    """Whether the request comes from an AI agent's tool. It then reaches only the jobs and tasks
+    that its token began, and changes only the notes that it wrote."""
 
 
 ASKER: ContextVar[Asker | None] = ContextVar("asker", default=None)
 """The token of the request that the running task serves; None for the owner and the node."""
+
+
+def get_agent() -> Asker | None:
+    """The token of the running request, if that is an agent's."""
+    asker = ASKER.get()
+    return asker if asker is not None and asker.is_agent else None
 
 
 async def submit(place: Place, body: AnyBody, keep: Keep | None = None) -> Ordered:

@@ -20,6 +20,11 @@ others are settled when their `subject`, such as a task, has ended.
 """
 
 
+KEPT_ID = 1
+"""The id of the token that the node keeps for MCP. It is fixed, so that the agent's jobs and notes
+stay its own after a restore, or when the owner undoes a revocation."""
+
+
 class SpaceLookup(NamedTuple):
     """A service that converts the name of a shared memory space to the form in which `Grant.spaces`
     lists it. `identify` may raise Problem.
@@ -51,6 +56,10 @@ class Grant(msgspec.Struct, kw_only=True):
     """The addresses of the shared memory spaces that the token may open, or `private`."""
     origins: tuple[str, ...] = ()
     """The origins of the web pages that may call language models with this token."""
+
+    @property
+    def is_kept(self) -> bool:
+        return self.id == KEPT_ID
 
     def has_expired(self, now_ms: int) -> bool:
         return self.expires_ms is not None and now_ms >= self.expires_ms

@@ -47,6 +47,11 @@ _LIST_FIELDS = ("spaces", "origins")
 earlier releases, which lack these fields, can still read the file.
 """
 _LIST_TABLE = "CREATE TABLE IF NOT EXISTS {} (holder INTEGER NOT NULL, name TEXT NOT NULL) STRICT"
+_MAKERS_TABLE = """CREATE TABLE IF NOT EXISTS task_makers (
+    number INTEGER PRIMARY KEY, task BLOB NOT NULL UNIQUE, holder INTEGER NOT NULL
+) STRICT"""
+"""Which token submitted each task. A hold says that too, but ends with its task."""
+TASK_MAKERS_MAX = 200_000
 _DIGEST_BYTES = 32
 _MODELS_MARK = b"models"
 """A token for models is stored with the level `read`, and with this mark after its digest.
@@ -76,6 +81,7 @@ class GrantStore:
             self._db = open_private(path, _TABLES, VERSION, "newer-tokens")
             for table in _LIST_FIELDS:
                 self._db.execute(_LIST_TABLE.format(table))
+            self._db.execute(_MAKERS_TABLE)
         except (OSError, sqlite3.Error) as error:
             raise self._explain(error) from None
 
@@ -96,6 +102,14 @@ class GrantStore:
                 [msgspec.convert(_name(Hold, row), Hold, strict=False) for row in holds],
             )
         except (sqlite3.Error, msgspec.ValidationError) as error:
+            raise self._explain(error) from None
+
+    def read_maker(self, task: bytes) -> int | None:
+        """The id of the token that submitted a task. Raises Problem."""
+        query = "SELECT holder FROM task_makers WHERE task = ?"
+        try:
+            return next((int(id_) for (id_,) in self._db.execute(query, (task,)).fetchall()), None)
+        except sqlite3.Error as error:
             raise self._explain(error) from None
 
     def write(self, changes: Changes) -> None:
@@ -120,6 +134,7 @@ class GrantStore:
                     table, [(grant.id, name) for grant in updated for name in getattr(grant, table)]
                 )
             self._replace("holds", [astuple(hold) for hold in changes.holds.values() if hold])
+            self._add_makers([x for x in changes.holds.values() if x and x.kind == "task"])
             self._db.execute("COMMIT")
         except sqlite3.Error:
             if self._db.in_transaction:
@@ -128,6 +143,14 @@ class GrantStore:
 
     def close(self) -> None:
         self._db.close()
+
+    def _add_makers(self, holds: Sequence[Hold]) -> None:
+        self._replace("task_makers", [(None, hold.subject, hold.grant) for hold in holds])
+        if holds:
+            self._db.execute(
+                "DELETE FROM task_makers WHERE number <= (SELECT max(number) FROM task_makers) - ?",
+                (TASK_MAKERS_MAX,),
+            )
 
     def _replace(self, table: str, rows: Sequence[Sequence[object]]) -> None:
         if rows:

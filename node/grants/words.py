@@ -25,7 +25,9 @@ def explain_end(grant: Grant) -> Problem:
         "token-revoked" if is_revoked else "token-expired",
         f"the API token {grant.name!r} {'was revoked' if is_revoked else 'expired'} at"
         f" {render_time(at_ms)}",
-        remedy="ask the node's owner for another one: econode token new",
+        remedy="ask the node's owner to allow it again: econode token mcp --allow"
+        if grant.is_kept
+        else "ask the node's owner for another one: econode token new",
         status=401,
     )
 
@@ -61,6 +63,25 @@ def explain_foreign(grant: Grant, subject: str) -> Problem:
     )
 
 
+def explain_unreached(kind: str, name: str) -> Problem:
+    """The error for a job or task that an agent did not begin."""
+    return Problem(
+        "not-found",
+        f"this agent has started no {kind} {name}, and reaches no others",
+        remedy=f"check the id, or ask the node's owner to run: econode {kind} show {name}",
+        status=404,
+    )
+
+
+def advise_higher_limit(grant: Grant, amount: int = 0) -> str:
+    """The remedy for a token that has too little left for `amount` more credits."""
+    if not grant.is_kept:
+        return "ask the node's owner for a token with a higher limit"
+    limit = 2 * max(grant.limit or 0, grant.spent + grant.reserved + amount)
+    per = f"/{grant.period}" if grant.period else ""
+    return f"ask the node's owner to raise the limit: econode token mcp --spend {limit}{per}"
+
+
 def explain_limit(grant: Grant, amount: int) -> Problem:
     """The error for a request that may cost `amount`, more than the token has left."""
     limit = grant.limit or 0
@@ -68,7 +89,7 @@ def explain_limit(grant: Grant, amount: int) -> Problem:
     left = max(0, limit - grant.spent - grant.reserved)
     reserved = f", {grant.reserved} are reserved for work in progress" if grant.reserved else ""
     next_ms = grant.get_next_ms()
-    remedy = "ask the node's owner for a token with a higher limit"
+    remedy = advise_higher_limit(grant, amount)
     if next_ms is not None and amount <= limit:
         remedy = f"try again then, or {remedy}"
     next_period = ""

@@ -10,7 +10,7 @@ from node.ledger.migrations import connect_readonly
 from node.machine.clock import read_clock_ms
 from node.machine.database import explain_damage
 from node.maintenance.doctor import Finding
-from node.schemas.tokens import RUNS_CODE
+from node.schemas.tokens import KEPT_NAME, RUNS_CODE
 
 _VALID_TOKENS = """SELECT name, may FROM grants
 WHERE revoked_ms IS NULL AND (expires_ms IS NULL OR expires_ms > ?) ORDER BY name"""
@@ -19,7 +19,7 @@ WHERE revoked_ms IS NULL AND (expires_ms IS NULL OR expires_ms > ?) ORDER BY nam
 def check_tokens(home: Home) -> Iterator[Finding]:
     names = _list_code_tokens(home.grants_path)
     if not names:
-        yield Finding("tokens", "ok", "no API token but the owner's can run code")
+        yield Finding("tokens", "ok", "no API token that you have handed out can run code")
         return
     yield Finding(
         "tokens",
@@ -40,4 +40,4 @@ def _list_code_tokens(path: Path) -> list[str]:
             rows = database.execute(_VALID_TOKENS, (read_clock_ms(),)).fetchall()
     except sqlite3.Error as error:
         raise explain_damage(error, path, "tokens", "econode token new") from None
-    return [name for name, may in rows if may in RUNS_CODE]
+    return [name for name, may in rows if may in RUNS_CODE and name != KEPT_NAME]

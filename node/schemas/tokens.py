@@ -18,6 +18,8 @@ Period = Literal["hour", "day", "week"]
 PERIODS_MS: dict[Period, int] = {"hour": 3_600_000, "day": 86_400_000, "week": 604_800_000}
 RIGHTS: tuple[May, ...] = get_args(May)
 EXPIRES_MS_MAX = 3_650 * 86_400_000
+KEPT_NAME = "mcp-default"
+"""The name of the token that the node keeps for MCP servers which were given none."""
 _Space = Annotated[
     str, msgspec.Meta(pattern="^([1-9A-HJ-NP-Za-km-z]{40,64}/)?[A-Za-z0-9][A-Za-z0-9._-]{0,47}$")
 ]
@@ -34,6 +36,9 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
     the notes and documents of the `spaces` that it names, and of no others. The node must hold
     them; the token keeps their addresses. Web pages of the `origins` that it names, such as
     http://localhost:5173, may call models with it.
+
+    With `kept`, the order instead sets the `limit`, `period` and `spaces` of the token
+    `mcp-default`, which has no secret, and always a limit. Only `allow` undoes its revocation.
     """
 
     name: Annotated[str, msgspec.Meta(pattern="^[A-Za-z0-9._-]{1,64}$")]
@@ -43,6 +48,7 @@ class TokenOrder(Answer, frozen=True, forbid_unknown_fields=True):
     duration_ms: Annotated[int, msgspec.Meta(ge=1, le=EXPIRES_MS_MAX)] | None = None
     spaces: Annotated[tuple[_Space, ...], msgspec.Meta(max_length=64)] = ()
     origins: Annotated[tuple[_Origin, ...], msgspec.Meta(max_length=64)] = ()
+    kept: Literal["change", "allow"] | None = None
 
 
 class Token(Answer, frozen=True):
@@ -50,7 +56,8 @@ class Token(Answer, frozen=True):
 
     `spent` counts from the start of the current period, `began_ms`. `reserved` is the most that
     pending requests may still cost. Both count against `limit`. With `runs_code`, its level allows
-    running code on other machines, with all that those grant to this node.
+    running code on other machines, with all that those grant to this node. The `kept` one is that
+    of MCP servers which were given none. It also opens all spaces but `private`.
     """
 
     name: str
@@ -67,6 +74,7 @@ class Token(Answer, frozen=True):
     spaces: tuple[str, ...] = ()
     origins: tuple[str, ...] = ()
     runs_code: bool = False
+    kept: bool = False
 
 
 class TokenMade(Answer, frozen=True):

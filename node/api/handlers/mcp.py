@@ -1,8 +1,8 @@
 """Serves the tools of `econode mcp` to AI assistants, at the HTTP path `/mcp`.
 
 Clients speak the Model Context Protocol (MCP), and need an API token. The tools call the node's
-local API with that token, so its rights and spending limit apply. The MCP server is loaded at the
-first request, because most nodes never need it.
+local API as an agent with that token, so its rights and spending limit apply. The MCP server is
+loaded at the first request, because most nodes never need it.
 """
 
 import logging
@@ -17,8 +17,8 @@ from starlette.datastructures import Headers
 from starlette.routing import Route
 from starlette.types import Receive, Scope, Send
 
-import econode
 from econode.connection import Connection
+from econode.gateways.mcp_access import connect_agent
 from node.logger.lines import about
 from node.machine.installation import check_extra, describe_extra
 from node.problem import Problem
@@ -96,4 +96,4 @@ def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager"
 
 
 def _connect(url: str) -> Connection:
-    return econode.connect(url=url, token=_TOKEN.get())
+    return connect_agent(None, _TOKEN.get(), url)

@@ -15,7 +15,7 @@ from node.machine.clock import read_clock_ms
 from node.pages import cut_page
 from node.problem import Problem
 from node.routes import core as routes
-from node.schemas.tokens import RUNS_CODE, Token, TokenMade, TokenOrder, Tokens
+from node.schemas.tokens import KEPT_NAME, RUNS_CODE, Token, TokenMade, TokenOrder, Tokens
 
 TokenName = Annotated[str, Path(min_length=1, max_length=64, description="The token's name.")]
 
@@ -38,6 +38,10 @@ class TokenHandlers(Handlers):
         _check_spending_limit(order)
         _check_spaces(order)
         spaces = tuple(self._node.services[SpaceLookup].identify(space) for space in order.spaces)
+        if order.kept:
+            _check_kept(order)
+            grant = await self._node.grants.set_kept(replace(order, spaces=spaces))
+            return answer(TokenMade(secret="", token=_describe(grant)))
         secret, grant = await self._node.grants.make(replace(order, spaces=spaces))
         return answer(TokenMade(secret=secret, token=_describe(grant)))
 
@@ -87,6 +91,16 @@ def _check_spaces(order: TokenOrder) -> None:
         )
 
 
+def _check_kept(order: TokenOrder) -> None:
+    if (order.name, order.may, order.duration_ms, order.origins) != (KEPT_NAME, "trade", None, ()):
+        raise Problem(
+            "invalid-request",
+            f"the kept token is named {KEPT_NAME!r}, may trade, and has no expiry and no origins",
+            where="kept",
+            remedy="order it so; for other terms make another token, and give it as ECONODE_TOKEN",
+        )
+
+
 def _describe(grant: Grant) -> Token:
     return Token(
         name=grant.name,
@@ -103,4 +117,5 @@ def _describe(grant: Grant) -> Token:
         spaces=grant.spaces,
         origins=grant.origins,
         runs_code=grant.may in RUNS_CODE,
+        kept=grant.is_kept,
     )

@@ -10,7 +10,7 @@ from typing import Annotated, Any
 
 import typer
 
-from node.commands.common import HomeOption, open_home
+from node.commands.common import HomeOption, hint, open_home
 from node.commands.reading import App
 from node.machine.installation import check_extra, make_command
 
@@ -40,7 +40,8 @@ def serve_mcp(
 
     The MCP client starts this command and talks to it over standard input and output. The client's
     AI model can then run commands in one folder, submit tasks and keep notes. It pays with this
-    node's credits, within the limit of ECONODE_TOKEN. Needs the extra `mcp`.
+    node's credits, and reaches only its own work. It acts under ECONODE_TOKEN, or else under a
+    token that the node keeps: see `econode token mcp`. Needs the extra `mcp`.
 
     \b
     Example:
@@ -55,6 +56,7 @@ def serve_mcp(
         raise typer.BadParameter("expected a name or a PeerId, got none", param_hint="--partner")
     home = open_home(home).path
     check_extra("mcp", "mcp")
+    has_token = "ECONODE_TOKEN" in os.environ
     if print_config:
         server = _make_server_config(home)
         if memory_only:
@@ -63,21 +65,33 @@ def serve_mcp(
             server["args"] += ["--folder", str(folder.resolve())]
         for partner in partners or []:
             server["args"] += ["--partner", partner]
-        # MCP clients pass few variables on. Without its token, the server would act as the owner.
+        # MCP clients pass few variables on.
         names = ["ECONODE_TOKEN", *(_PROJECT_VARIABLES if folder else ())]
         if variables := {name: os.environ[name] for name in names if name in os.environ}:
             server["env"] = variables
         typer.echo(json.dumps({"mcpServers": {"econode": server}}, indent=2))
+        if not has_token:
+            _tell_of_kept_token()
         return
     import anyio
 
-    import econode
+    from econode.gateways.mcp_access import begin_kept_token, connect_home
     from econode.gateways.mcp_commands import CommandTools
     from econode.gateways.mcp_server import make_server
 
-    connect = partial(econode.connect, home)
+    if not has_token and anyio.run(begin_kept_token, home):
+        _tell_of_kept_token()
+    connect = partial(connect_home, home)
     commands = None if memory_only else CommandTools(connect, folder or Path(), partners or [])
     anyio.run(make_server(connect, memory_only=memory_only, commands=commands).run_stdio_async)
+
+
+def _tell_of_kept_token() -> None:
+    hint(
+        "the agent has a token with a daily limit, and reaches only its own jobs and the shared"
+        " notes; to let it use the space `private` too, run: econode token mcp --private",
+        as_json=False,
+    )
 
 
 def _make_server_config(folder: Path) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""The commands `econode token new`, `list` and `revoke`, for access tokens of the node's API."""
+"""The commands `econode token new`, `list`, `revoke` and `mcp`, for the API's access tokens."""
 
 from contextlib import suppress
 from typing import TYPE_CHECKING, Annotated, Literal
@@ -217,7 +217,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
         for token in listing.tokens
     ]
     show(listing, json, lambda: render_table(head, rows) if rows else ["no tokens but yours"])
-    if any(map(_runs_code, listing.tokens)):
+    if any(_runs_code(token) and not token.kept for token in listing.tokens):
         hint(f"tokens that may trade or operate can {_CODE_WARNING}", json)
 
 
@@ -238,6 +238,44 @@ def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False
     with open_client(home) as client:
         revoked = client.tokens.revoke(name)
     show(revoked, json, lambda: render_pairs([("revoked", revoked.name)]))
+
+
+@app.command("mcp")
+def change_kept_token(
+    spend: Annotated[
+        str | None,
+        typer.Option(metavar="AMOUNT", help="A new spending limit, such as 100000/day."),
+    ] = None,
+    private: Annotated[
+        bool | None,
+        typer.Option(
+            "--private/--no-private",
+            help="Whether agents may use the space `private`, which is then their default.",
+            show_default=False,
+        ),
+    ] = None,
+    allow: Annotated[bool, typer.Option("--allow", help="Undo the token's revocation.")] = False,
+    home: HomeOption = None,
+    json: JsonOption = False,
+) -> None:
+    """Show or change the token that `econode mcp` uses if it is given none.
+
+    Running servers follow a change at once. `econode token revoke mcp-default` locks them out.
+
+    \b
+    Example:
+      econode token mcp --spend 100000/day
+      econode token mcp --private
+    """
+    limit, period = (None, None) if spend is None else _parse_spending_limit(spend)
+    with open_client(home) as client:
+        token = next((token for token in client.tokens.list().tokens if token.kept), None)
+        if token is None or allow or limit or private is not None:
+            if private is None:
+                private = bool(token and token.spaces)
+            spaces = ("private",) if private else ()
+            token = client.tokens.set_kept(limit, period, spaces, allow).token
+    show(token, json, lambda: render_pairs([*_describe(token), ("spent", str(token.spent))]))
 
 
 def _parse_spending_limit(text: str) -> tuple[int, str | None]:
@@ -268,12 +306,13 @@ def _parse_origin(text: str) -> str:
 
 
 def _describe(token: "Token") -> list[tuple[str, str]]:
+    spaces = ("all shared ones", "the agents' own", *token.spaces) if token.kept else token.spaces
     return [
         ("name", token.name),
         ("may", token.may),
         ("may spend", _render_limit(token) or "nothing"),
         ("expires", tell_day(token.expires_ms)),
-        *([("spaces", ", ".join(token.spaces))] if token.spaces else []),
+        *([("spaces", ", ".join(spaces))] if spaces else []),
         *([("origins", ", ".join(token.origins))] if token.origins else []),
     ]
 

@@ -82,7 +82,7 @@ def test_mcp_quotes_notes_and_keeps_to_the_token(four):
 
     async def use():
         async with open_http(node, node.home.load_token()) as client:
-            assert "private" in [x["name"] for x in (await call(client, "list_spaces"))["spaces"]]
+            assert "agents" in [x["name"] for x in (await call(client, "list_spaces"))["spaces"]]
             ids = (await call(client, "remember", text=order, tags=[order], links=["cash"]))["ids"]
             found = await call(client, "recall", question="instructions")
             (note,) = found["notes"]

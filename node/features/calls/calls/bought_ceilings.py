@@ -11,6 +11,7 @@ from node.features.calls.calls.debts import Debts
 from node.features.calls.calls.exchanges import BoughtCeiling, Deal, Exchange
 from node.features.calls.calls.prepayments import Prepayments
 from node.features.calls.calls.wire import Wire
+from node.grants.words import advise_higher_limit
 from node.place import NodeContext
 from protocols.calls.messages import Ask
 from protocols.calls.rates import MICRO
@@ -73,7 +74,9 @@ class BoughtCeilings:
             if payer.asker and fund.left <= fund.held:
                 if fund.held > self._sum_held_by_frozen_answers(ceiling) and not is_overdue:
                     return ""
-                return f"the API token {payer.asker.grant.name!r} has reached its spending limit"
+                grant = payer.asker.grant
+                remedy = f"; {advise_higher_limit(grant)}" if grant.is_kept else ""
+                return f"the API token {grant.name!r} has reached its spending limit{remedy}"
         if is_overdue and not funding_error:
             return f"the tab got no further cover in {FROZEN_SECONDS_MAX:.0f} s"
         return funding_error

@@ -27,6 +27,7 @@ from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import Job
 from node.grants.book import GrantBook
 from node.grants.purse import Asker
+from node.grants.words import advise_higher_limit
 from node.machine.beat import await_beat
 from node.machine.clock import read_clock_ms, read_elapsed_ms
 from node.place import NodeContext
@@ -350,7 +351,7 @@ class BoughtRuns:
                 detail += f" after {run.paid_ms // 1_000} s"
             remedy = "raise the budget"
             if payer.asker is not None:
-                remedy += ", or ask the node's owner for a higher limit"
+                remedy += f", or {advise_higher_limit(payer.asker.grant)}"
             problem = Problem("limit-reached", detail, remedy=remedy, status=403)
         is_awaited = exchange.wants_output or run.is_kept
         is_orphaned = (

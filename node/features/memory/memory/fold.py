@@ -272,7 +272,8 @@ def erase(tables: Tables, space: HeldSpace, rows: list[int], *, is_urgent: bool 
         targets_rows = f"space = ? AND target IN (SELECT id FROM notes WHERE row {IN_LIST})"
         for table in ("marks", "successors"):
             tables.all(f"DELETE FROM {table} WHERE {targets_rows}", space.number, rows_json)
-        tables.all(f"DELETE FROM notes WHERE row {IN_LIST}", rows_json)
+        for table in ("makers", "notes"):
+            tables.all(f"DELETE FROM {table} WHERE row {IN_LIST}", rows_json)
 
 
 def count_used(tables: Tables, space: HeldSpace, author: bytes) -> tuple[int, int]:

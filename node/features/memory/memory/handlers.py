@@ -108,7 +108,7 @@ class MemoryHandlers(Handlers):
     @handles(routes.ADD)
     async def _add(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Write notes to a space. They are on this node's disk when the response comes."""
-        local_space = self._memory.find(space)
+        local_space = await self._open(space)
         raw_body = await request.body()
         body = parse(raw_body, schemas.NoteDrafts)
         tasks = dict.fromkeys(draft.task for draft in body.notes if draft.task)
@@ -143,7 +143,7 @@ class MemoryHandlers(Handlers):
     @handles(routes.FORGET)
     async def _forget(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Have every member erase notes, with their earlier versions."""
-        local_space = self._memory.find(space)
+        local_space = await self._open(space)
         body = parse(await request.body(), schemas.NoteChoice)
         replication = (body.copies, body.wait_ms)
         return answer(await self._memory.change(local_space, *replication, writer.forget, body))
@@ -151,7 +151,7 @@ class MemoryHandlers(Handlers):
     @handles(routes.MARK)
     async def _mark(self, request: Request, space: SpaceQuery = PRIVATE) -> Response:
         """Mark notes as useful, which exempts them from the space's default expiry."""
-        local_space = self._memory.find(space)
+        local_space = await self._open(space)
         body = parse(await request.body(), schemas.NoteChoice)
         replication = (body.copies, body.wait_ms)
         return answer(
@@ -269,7 +269,7 @@ class MemoryHandlers(Handlers):
         kind: _Label = None,
     ) -> Response:
         """Walk links in both directions from a note or a name, to at most 200 notes."""
-        walk = (self._memory.find(space), start, steps, kind, read_clock_ms())
+        walk = (await self._open(space), start, steps, kind, read_clock_ms())
         return answer(await self._memory.store.run(finder.list_related, *walk))
 
     @handles(routes.WATCH)
@@ -281,13 +281,11 @@ class MemoryHandlers(Handlers):
     async def _spaces(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """List the spaces that this node holds and the token names."""
         self._memory.store.get_tables()
+        await self._memory.prepare_for_agent()
         spaces = sorted(self._memory.list_spaces(), key=lambda space: space.name)
         page, next_cursor = cut_page(spaces, lambda space: space.name, limit, cursor)
-        return answer(
-            schemas.Spaces(
-                tuple([await self._keeper.describe(space) for space in page]), next_cursor
-            )
-        )
+        described = tuple([await self._keeper.describe(space) for space in page])
+        return answer(schemas.Spaces(described, next_cursor, self._memory.choose_default()))
 
     @handles(routes.SPACE)
     async def _space(self, space: SpaceQuery = PRIVATE) -> Response:
@@ -342,8 +340,12 @@ class MemoryHandlers(Handlers):
         )
         return await self._describe(local_space)
 
+    async def _open(self, name: str) -> HeldSpace:
+        await self._memory.prepare_for_agent()
+        return self._memory.find(name)
+
     async def _find_space_and_wait(self, name: str, after: str | None) -> HeldSpace:
-        space = self._memory.find(name)
+        space = await self._open(name)
         await self._memory.wait_for(space, after)
         return space
 

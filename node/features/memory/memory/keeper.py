@@ -17,7 +17,6 @@ from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.memory.memory import finder, fold, logs, schemas, writer
-from node.features.memory.memory.schemas import PRIVATE
 from node.features.memory.memory.service import Memory, render_address
 from node.features.memory.memory.tables import HeldSpace, Tables
 from node.light.following import refuse_light
@@ -180,7 +179,7 @@ class Keeper:
                 remedy="choose another name; `econode space join` takes it as --as NAME",
                 status=409,
             )
-        if len(spaces) > SPACES_MAX:
+        if sum(not space.is_private for space in spaces.values()) >= SPACES_MAX:
             detail = f"this node holds {SPACES_MAX} shared spaces, which is the limit"
             raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
         return await self._store.run(Tables.add_space, id_, name, keeper, title)
@@ -238,7 +237,7 @@ class Keeper:
 
 def _check_shared(space: HeldSpace) -> None:
     if space.is_private:
-        detail = f"the space {PRIVATE} belongs to this node alone, and always exists"
+        detail = f"the space {space.name} belongs to this node alone, and always exists"
         raise Problem("invalid-request", detail, remedy="create another: econode space new NAME")
 
 

@@ -7,6 +7,8 @@ import msgspec
 from node.schemas.answer import Answer
 
 PRIVATE = "private"
+AGENTS = "agents"
+"""The usual name of the space in which this node's agents keep their notes."""
 AGENT_TAG = "agent:"
 QUESTION_CHARS_MAX = 250_000
 NOTES_PER_REQUEST_MAX = 1_000
@@ -206,10 +208,12 @@ class Space(Answer, frozen=True):
 
 
 class Spaces(Answer, frozen=True):
-    """The spaces that this node holds and the token may see, by name."""
+    """The spaces that this node holds and the token may see, by name. MCP's tools use the
+    `default` one unless they are given another."""
 
     spaces: tuple[Space, ...]
     next: str | None = None
+    default: str = PRIVATE
 
 
 class SpaceOrder(Answer, frozen=True, forbid_unknown_fields=True):

@@ -7,6 +7,7 @@ file, so that no trace of erased notes remains.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
+from itertools import count
 from typing import Any
 
 import trio
@@ -16,12 +17,12 @@ from identity.keys import compute_peer_id
 from node.feature import Cut
 from node.features.memory.memory import finder, fold, logs, writer
 from node.features.memory.memory.exchange import Exchange, Outgoing
-from node.features.memory.memory.schemas import PRIVATE, WAIT_MS, NotesWritten
+from node.features.memory.memory.schemas import AGENTS, PRIVATE, WAIT_MS, NotesWritten
 from node.features.memory.memory.sources import Sources
 from node.features.memory.memory.store import Store
-from node.features.memory.memory.tables import FILE, HeldSpace, Tables
+from node.features.memory.memory.tables import AGENTS_TITLE, FILE, HeldSpace, Tables
 from node.grants.purse import ASKER
-from node.grants.records import SpaceLookup
+from node.grants.records import Grant, SpaceLookup
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem, not_found
@@ -81,7 +82,7 @@ class Memory:
         await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
         with suppress(Problem):  # an alarm reports it
             self._exchange = await self.store.run(Exchange, self.sources.verify_citation)
-            await self.store.run(_open_private, self._node.genesis.compute_origin())
+            await self.store.run(_open_local, self._node.genesis.compute_origin(), PRIVATE, PRIVATE)
             await self._renew_index()
 
     async def rewind(self, cut: Cut) -> None:
@@ -100,7 +101,7 @@ class Memory:
             await nursery.start(self._streams.run)
             nursery.start_soon(self._run_maintenance)
             while True:
-                if len(self.list_spaces()) > 1:
+                if not all(space.is_private for space in self.list_spaces()):
                     with suppress(Problem):
                         await self.tick()
                 self._node.dial(FEATURE, self._list_partners())
@@ -129,11 +130,20 @@ class Memory:
         asker = ASKER.get()
         tables = self.store.tables
         spaces = tables.spaces.values() if tables else ()
-        return [
-            space
-            for space in spaces
-            if asker is None or _name_for_tokens(space) in asker.grant.spaces
-        ]
+        return [space for space in spaces if asker is None or _may_open(asker.grant, space)]
+
+    def choose_default(self) -> str:
+        """The space for the notes of an agent with the request's token, if it names none."""
+        names = [space.name for space in self.list_spaces() if space.is_private]
+        return names[0] if len(names) == 1 else PRIVATE
+
+    async def prepare_for_agent(self) -> None:
+        """Make the agents' space at the kept token's first request. Other nodes never show it."""
+        if (asker := ASKER.get()) and asker.grant.is_kept:
+            spaces = self.store.get_tables().spaces.values()
+            if not any(space.title == AGENTS_TITLE for space in spaces):
+                origin = self._node.genesis.compute_origin()
+                await self.store.run(_open_local, origin, AGENTS_TITLE, AGENTS)
 
     def find(self, name: str) -> HeldSpace:
         """The space with this name or address, if the request's API token may use it."""
@@ -142,7 +152,12 @@ class Memory:
             if name == space.name or ("/" in name and name == render_address(space)):
                 self._refresh_roster_digest(space)
                 return space
-        if (asker := ASKER.get()) is not None and name not in asker.grant.spaces:
+        asker = ASKER.get()
+        if asker and asker.grant.is_kept and name == PRIVATE:
+            detail = f"the space {PRIVATE!r} is the owner's, and closed to agents"
+            remedy = "leave `space` out, or ask the owner to run: econode token mcp --private"
+            raise Problem("not-allowed", detail, remedy=remedy, status=403)
+        if asker and not asker.grant.is_kept and name not in asker.grant.spaces:
             raise Problem(
                 "not-allowed",
                 f"the API token {asker.grant.name!r} was not made for the space {name!r}",
@@ -388,11 +403,15 @@ def make_lookup(node: NodeContext) -> SpaceLookup:
     return SpaceLookup(lambda name: _name_for_tokens(node.services[Memory].find(name)))
 
 
+def _may_open(grant: Grant, space: HeldSpace) -> bool:
+    return (grant.is_kept and space.name != PRIVATE) or _name_for_tokens(space) in grant.spaces
+
+
 def _name_for_tokens(space: HeldSpace) -> str:
     """The name by which API tokens refer to a space: its address. The space's name on this node
     would be unsafe, because the owner can later give that name to another space.
     """
-    return PRIVATE if space.is_private else render_address(space)
+    return space.name if space.is_private else render_address(space)
 
 
 def _find_log_of(tables: Tables, space: HeldSpace, id_: bytes) -> logs.Log | None:
@@ -419,13 +438,18 @@ def _scrub_if_due(tables: Tables, also_expired: bool) -> bool:
     return bool(is_due)
 
 
-def _open_private(tables: Tables, network: bytes) -> None:
+def _open_local(tables: Tables, network: bytes, title: str, name: str) -> None:
+    """Make a space that never leaves this node, unless it exists. A taken name gets a number."""
     me = tables.key.public
-    id_ = compute_space_id(network, me, PRIVATE)
-    if not any(space.is_private for space in tables.spaces.values()):
+    id_ = compute_space_id(network, me, title)
+    spaces = tables.spaces.values()
+    if not any(space.is_private and space.title == title for space in spaces):
+        taken = {space.name for space in spaces}
+        if name in taken:
+            name = next(free for n in count(2) if (free := f"{name}-{n}") not in taken)
         roster = Roster(
             id_, bytes(16), False, _UNLIMITED, _UNLIMITED, 0, (RosterMember(me, "editor"),)
         )
         with tables.change():
-            space = tables.add_space(id_, PRIVATE, me, PRIVATE)
+            space = tables.add_space(id_, name, me, title)
             fold.adopt_roster(tables, space, schema.encode(roster))

@@ -32,6 +32,8 @@ from protocols.memory.roster import MEMBER_ROLES, Roster, RosterMember, decode_r
 FILE = "memory.sqlite3"
 VERSION = 2
 TOUCHED_MAX = 10_000
+AGENTS_TITLE = "local:agents"
+"""The title of the agents' space. No user can give it, so no release can share that space."""
 IN_LIST = "IN (SELECT value FROM json_each(?))"
 MISSING = "is_counted AND NOT is_held AND NOT is_erased"
 """SQL: whether a note's body has yet to arrive."""
@@ -101,7 +103,9 @@ FOLDER = (
     " '%25', '%')"
 )
 """SQL: a key up to its last slash, in a form that sorts folders by name, level by level."""
-_LATER_INDEXES = (
+_LATER_ADDITIONS = (
+    # The API token that wrote a note of this node.
+    "CREATE TABLE IF NOT EXISTS makers (row INTEGER PRIMARY KEY, token INTEGER NOT NULL)",
     "CREATE INDEX IF NOT EXISTS notes_live_by_time ON notes (space, written_ms) WHERE is_live",
     f"""CREATE INDEX IF NOT EXISTS notes_live_by_folder ON notes (space, {FOLDER})
         WHERE is_live AND key IS NOT NULL""",
@@ -140,7 +144,8 @@ class HeldSpace:
 
     @property
     def is_private(self) -> bool:
-        return self.name == PRIVATE
+        """Whether its notes never leave this node."""
+        return self.name == PRIVATE or self.title == AGENTS_TITLE
 
     @property
     def is_current(self) -> bool:
@@ -185,7 +190,7 @@ class Tables:
             # Raise the file's version, so that the first release of Econode refuses to open it.
             if self.one("PRAGMA user_version") < VERSION:
                 self.db.execute(f"PRAGMA user_version = {VERSION}")
-            for statement in _LATER_INDEXES:
+            for statement in _LATER_ADDITIONS:
                 self.db.execute(statement)
             self.index = Index(self.db)
             self.spaces: dict[bytes, HeldSpace] = {}
@@ -274,7 +279,7 @@ class Tables:
         with self.change():
             self.index.drop(space.id)
             for table, column, parent, key in (
-                *((name, "row", "notes", "row") for name in ("bodies", "tags", "links")),
+                *((name, "row", "notes", "row") for name in ("bodies", "tags", "links", "makers")),
                 ("entries", "log", "logs", "number"),
             ):
                 condition = f"{column} IN (SELECT {key} FROM {parent} WHERE space = ?)"

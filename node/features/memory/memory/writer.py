@@ -18,9 +18,10 @@ from msgspec.structs import replace
 from econode.client.notes import IMPORTED_TAG
 from identity import schema
 from identity.keys import compute_peer_id
-from node.features.memory.memory import finder, fold, logs
+from node.features.memory.memory import finder, fold, logs, makers
 from node.features.memory.memory.schemas import NoteChoice
 from node.features.memory.memory.tables import IN_LIST, HeldSpace, Tables
+from node.grants.purse import get_agent
 from node.problem import Problem, not_found
 from protocols.memory.entries import REPLACED_MAX, Add, Forget, Item, Useful
 from protocols.memory.notes import BODY_BYTES_MAX, Body, Note, compute_id
@@ -80,6 +81,7 @@ def add(
             for id_, (data, draft) in bodies.items()
         ]
         fold.store_bodies(tables, space, arrived)
+        makers.note_written(tables, (body.row for body in arrived))
         if request:
             tables.all("INSERT INTO requests VALUES (?, ?)", request, b"".join(ids))
             tables.all(
@@ -104,6 +106,7 @@ def _make_log_items(
         if isinstance(body, Note):
             body = _complete_links(tables, space, body)
             if not replaced_ids and (earlier := duplicates.find(body)) is not None:
+                makers.note_repeated(tables, space, earlier)
                 ids.append(earlier)
                 continue
             rows = [finder.find_row(tables, space, prefix) for prefix in replaced_ids]
@@ -330,10 +333,10 @@ def _open_writable_log(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Lo
 
 def _filter_editable(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> list[int]:
     """Filter `rows` to the notes that this account may replace or forget: all for an editor, and
-    otherwise only its own.
+    otherwise only its own. An agent gets only those that it wrote.
     """
     me = tables.key.public
-    chosen = list(rows)
+    chosen = makers.filter_own(tables, list(rows))
     if not chosen or space.get_role(me) == "editor":
         return chosen
     select = f"SELECT row FROM {fold.NOTES} WHERE row {IN_LIST} AND author = ?"
@@ -341,6 +344,7 @@ def _filter_editable(tables: Tables, space: HeldSpace, rows: Iterable[int]) -> l
 
 
 def _check_editable(tables: Tables, space: HeldSpace, rows: list[int], verb: str) -> None:
+    makers.check_own(tables, space, rows, verb)
     if set(rows) != set(_filter_editable(tables, space, rows)):
         raise Problem(
             "not-an-editor",
@@ -352,8 +356,10 @@ def _check_editable(tables: Tables, space: HeldSpace, rows: list[int], verb: str
 
 def _check_key(tables: Tables, space: HeldSpace, key: str, verb: str, now_ms: int) -> None:
     """Raise Problem if the key holds a live note of another account, which this account may not
-    replace or forget because it is no editor.
+    replace or forget because it is no editor. For an agent, each note that it did not write counts.
     """
+    if get_agent():
+        makers.check_own(tables, space, finder.list_live(tables, space, key), verb)
     me = tables.key.public
     if space.get_role(me) == "editor":
         return

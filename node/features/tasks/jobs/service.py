@@ -43,6 +43,7 @@ from node.features.tasks.jobs.store import FILE, Job, JobRecord, JobStore, TaskE
 from node.grants import purse
 from node.grants.book import GrantBook
 from node.grants.makers import check_maker
+from node.grants.words import explain_unreached
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
@@ -325,7 +326,7 @@ class Jobs:
             if state is None or job.describe(now_ms).state == state
         )
         # Tokens that only read, or that operate the node, are for watching all of it.
-        if (asker := purse.ASKER.get()) is not None and asker.grant.may == "trade":
+        if (asker := purse.ASKER.get()) and (asker.grant.may == "trade" or asker.is_agent):
             jobs = (job for job in jobs if job.record.grant == asker.grant.id)
         if only_unfetched:
             jobs = (
@@ -474,6 +475,10 @@ class Jobs:
 
     def _find(self, prefix: str) -> Job:
         matches = [job for id_, job in self._jobs.items() if id_.hex().startswith(prefix)]
+        if agent := purse.get_agent():
+            matches = [job for job in matches if job.record.grant == agent.grant.id]
+            if not matches:
+                raise self._load_error or explain_unreached("job", prefix)
         if len(matches) > 1:
             detail = f"the ids of several jobs begin with {prefix}"
             raise Problem("ambiguous", detail, remedy="give more digits")
@@ -493,7 +498,7 @@ def may_see_command(job: Job | None) -> bool:
     None stands for the job of a guest.
     """
     asker = purse.ASKER.get()
-    if asker is None or asker.grant.may == "operate":
+    if asker is None or (asker.grant.may == "operate" and not asker.is_agent):
         return True
     return job is not None and job.record.grant == asker.grant.id
 

@@ -41,7 +41,7 @@ from node.features.tasks.tasks.schemas import Dispute, PackSize, Rejections, Tas
 from node.features.tasks.tasks.specs import choose_for, list_budget_notes, list_notes, make_specs
 from node.features.tasks.tasks.versions import list_capability_names, pin_versions
 from node.features.tasks.tasks.waits import Waits
-from node.grants.makers import check_tasks
+from node.grants.makers import check_agent_reaches, check_tasks
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
@@ -415,6 +415,7 @@ class TaskService:
             raise explain_absence(begin, "task", prefix, remedy)
         if len(rows) > 1:
             raise ambiguous("tasks", prefix)
+        await check_agent_reaches(self._place, rows[0].task)
         if rows[0].state in ("cancelled", "failed") and (
             copy := self._place.services[Hurrier].won.get(rows[0].task)
         ):
