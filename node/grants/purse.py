@@ -93,7 +93,7 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
     if asker is None:
         yield _record_no_holds
         return
-    book, grant = asker
+    book, grant = asker.book, asker.grant
     await book.check_writable()
     amount = sum(part.most for part in parts)
     is_held = False

@@ -34,17 +34,18 @@ async def owner(node):
 
 @pytest.fixture(scope="module")
 def space(network):
-    network.nodes[1].econode("space", "new", "reach")
+    assert network.nodes[1].econode("space", "new", "reach").code == 0
     return "reach"
 
 
 @pytest.fixture(params=["kept", "trade", "operate"])
 def connect(request, node, space):
     if request.param == "kept":
-        return partial(connect_home, node.home.path)
+        yield partial(connect_home, node.home.path)
+        return
     made = node.client.tokens.make(secrets.token_hex(4), request.param, spaces=(space,))
-    request.addfinalizer(partial(node.client.tokens.revoke, made.token.name))
-    return partial(connect_agent, node.home.path, made.secret)
+    yield partial(connect_agent, node.home.path, made.secret)
+    node.client.tokens.revoke(made.token.name)
 
 
 async def refuse(client, tool, **arguments):
@@ -104,7 +105,7 @@ async def test_an_agent_changes_only_the_notes_that_it_wrote(owner, connect, spa
             )
         first, second = [(await write(text=text, key=f"{key}2"))["ids"] for text in "ab"]
         assert {*(await call(agent, "forget", ids=second, space=space))["ids"]} == {*first, *second}
-    assert [note.id async for note in memory.notes(key=key)] == [foreign]
+    assert [note.id async for note in memory.notes() if note.key == key] == [foreign]
 
 
 async def test_the_kept_token_opens_private_only_after_the_named_command(node, owner):
@@ -149,17 +150,17 @@ async def test_the_kept_token_and_its_revocation_outlast_restarts(tmp_path):
     try:
         async with start("first") as first:
             await refuse(first, "list_spaces")
-            network.start()
+            node.start_alone()
             node.econode("space", "new", "agents")
             ids = (await call(first, "remember", text="okapi"))["ids"]
             node.kill()
-            node.start()
+            node.start_alone()
             async with start("second") as second:
                 assert (await call(second, "recent"))["searched"] == ["agents-2"]
                 await call(second, "forget", ids=ids)
         node.econode("token", "revoke", KEPT_NAME)
         node.kill()
-        node.start()
+        node.start_alone()
         async with start("third") as third:
             assert "was revoked" in await refuse(third, "list_spaces")
     finally:

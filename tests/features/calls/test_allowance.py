@@ -1,10 +1,13 @@
 """Packs share a budget, a token's limit or a tab's cover by slots."""
 
+from types import SimpleNamespace
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.calls.allowance import Fund, fit_allowance
+from node.features.calls.calls.payer import Payer
+from protocols.calls.allowance import Fund, fit_allowance, plan_ceiling_raise_ms
 from protocols.calls.rates import MICRO, Rates
 
 RATES = Rates(0, 1, 100)
@@ -36,3 +39,16 @@ def test_a_wave_fills_all_affordable_slots_equally(left, slots, size):
             wave.append(allowance_ms)
     assert held <= left
     assert wave == wave[:1] * min(slots, left // RATES.compute_price(size, 1_000))
+
+
+def test_many_detached_commands_leave_the_kept_token_room_for_more():
+    limit, held = 50_000 * 1_000_000, 0
+    for _ in range(32):
+        payer = SimpleNamespace(
+            asker=SimpleNamespace(grant=SimpleNamespace(is_kept=True)),
+            reserved_micro=0,
+            list_funds=lambda slots, held=held: [Fund(limit, held, slots)],
+            _spending=SimpleNamespace(find_remaining_micro=lambda _: limit),
+        )
+        held += 100 * plan_ceiling_raise_ms(100, 0, Payer.list_command_funds(payer, 1, True))
+    assert limit - held > limit // 20

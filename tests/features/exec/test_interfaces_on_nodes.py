@@ -191,7 +191,7 @@ async def call(client, tool, **arguments):
 
 async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_reach(lab, user):
     (elsewhere := user.folder.parent / "elsewhere").mkdir()
-    foreign = commands.run(["true"], cwd=elsewhere, yes=True).summary.job
+    foreign = commands.run(["true"], yes=True).summary.job
     (elsewhere / "private.csv").touch()
     (user.folder.parent / "econode.toml").write_text('include = ["elsewhere"]')
     partners = "--partner", "absent", "--partner", lab.peer_ids["seller"]
@@ -210,7 +210,11 @@ async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_rea
             part = await call(agent, "follow_command", job=done["job"], offset=int(cut[1]))
         assert whole + part["output"] == (user.folder / "a.csv").read_text()
         assert "nothing was done" in await call(agent, "run_command", command="ls", cwd="..")
-        assert "not started in the folder" in await call(agent, "cancel_command", job=foreign)
+        for tool in ("follow_command", "fetch_files", "cancel_command"):
+            assert "has started no job" in await call(agent, tool, job=foreign)
+        assert "has started no job" in await call(
+            agent, "run_command", command="ls", inside=foreign
+        )
         kept = await call(agent, "run_command", command=GATED, detach=True)
         assert (await call(agent, "run_command", command="sleep 999", wait_seconds=0))["running"]
     async with connect_agent(user) as agent:

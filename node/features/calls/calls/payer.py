@@ -46,6 +46,9 @@ class Payer:
             limit = funds.pop()
             available = limit.left - limit.held + self.reserved_micro
             parts = slots if is_detached else max(slots, _COMMAND_PARTS)
+            if self.asker is not None and self.asker.grant.is_kept:
+                # All agents share this token. Fixed parts would leave nothing after eight commands.
+                parts = max(parts, 2 * limit.left // max(1, available))
             funds.append(Fund(available, self.reserved_micro, parts))
         return funds
 

@@ -195,7 +195,7 @@ def _fit_token_limit(
     asker = ASKER.get()
     if asker is None or asker.grant.limit is None:
         return specs
-    book, grant = asker
+    book, grant = asker.book, asker.grant
     left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
     available = (
         left
