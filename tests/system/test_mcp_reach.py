@@ -153,7 +153,7 @@ async def test_the_kept_token_and_its_revocation_outlast_restarts(tmp_path):
             node.start_alone()
             node.econode("space", "new", "agents")
             ids = (await call(first, "remember", text="okapi"))["ids"]
-            node.kill()
+            node.stop()
             node.start_alone()
             async with start("second") as second:
                 assert (await call(second, "recent"))["searched"] == ["agents-2"]

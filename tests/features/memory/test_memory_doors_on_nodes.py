@@ -206,7 +206,9 @@ def test_a_change_of_anothers_item_is_refused_and_conflicts_read_alike(four, cli
         with pytest.raises(econode.Refused, match="--as editor"):
             attempt()
     assert "--as editor" in node.econode("memory", "add", "x", "--key=p/a", "--space=keys").err
-    assert "--as editor" in refuse_tool(node, "remember", text="x", key="p/a", space="keys")
+    assert "only the notes that it wrote" in refuse_tool(
+        node, "remember", text="x", key="p/a", space="keys"
+    )
     memory.regard(four.nodes[0].peer_id, "muted")
     memory.remember_all({"text": "new", "key": f"p/{x}"} for x in keys)
     memory.regard(four.nodes[0].peer_id, "neutral")
