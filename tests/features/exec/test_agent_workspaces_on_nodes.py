@@ -152,7 +152,7 @@ async def test_two_chats_keep_their_workspaces_apart(lab, user):
     owners = user.sh("sleep 999", "--detach", "--cores", "1", "--env", "HF_TOKEN=hush")[0].strip()
     async with connect_agent(user, "--folder", ".", "--partner", lab.peer_ids["seller"]) as agent:
         run = partial(call, agent, "run_command")
-        assert "not started through MCP" in await run(command="env", inside=owners)
+        assert "has started no job" in await run(command="env", inside=owners)
         user.type("job", "cancel", owners)
         first = await run(command="echo 1 >/tmp/mine", workspace=True, budget=50, cores=1, gpus=0)
         first = first["workspace"]

@@ -204,7 +204,7 @@ async def test_an_agent_chains_sweeps_within_its_folder(user):
             assert cause in refusal, each
             assert "hush" not in refusal
         refusal = await call(agent, "run_command", command="true", after=foreign)
-        assert "not started in the folder" in refusal
+        assert "has started no job" in refusal
         refusal = await call(agent, "run_command", command="true", check=True)
         assert "this machine checks only for `econode exec`" in refusal
     async with open_agent(user) as agent:  # a later session finds a detached sweep

@@ -217,6 +217,8 @@ async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_rea
         )
         kept = await call(agent, "run_command", command=GATED, detach=True)
         assert (await call(agent, "run_command", command="sleep 999", wait_seconds=0))["running"]
+    async with connect_agent(user, "--folder", str(elsewhere)) as agent:
+        assert "not started in the folder" in await call(agent, "cancel_command", job=kept["job"])
     async with connect_agent(user) as agent:
         while not (await call(agent, "follow_command", job=kept["job"], wait_seconds=0.2))[
             "output"
