@@ -174,8 +174,9 @@ async def test_two_chats_keep_their_workspaces_apart(lab, user):
 
 async def test_an_agent_learns_of_held_code_and_of_a_wait(lab, user):
     (user.folder / "t.py").write_text("assert False")
-    user.sh("echo pass >t.py")
+    user.sh("true")
     async with connect_agent(user, "--folder", ".") as agent:
+        await call(agent, "run_command", command="echo pass >t.py")
         run = partial(call, agent, "run_command", command="python3 t.py")
         for workspace in ("new", True):
             done = await run(workspace=workspace, cores=4)

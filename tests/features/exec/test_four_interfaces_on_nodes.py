@@ -206,7 +206,7 @@ async def test_an_agent_chains_sweeps_within_its_folder(user):
         refusal = await call(agent, "run_command", command="true", after=foreign)
         assert "has started no job" in refusal
         refusal = await call(agent, "run_command", command="true", check=True)
-        assert "this machine checks only for `econode exec`" in refusal
+        assert "this machine never checks for a token" in refusal
     async with open_agent(user) as agent:  # a later session finds a detached sweep
         assert (await call(agent, "follow_command", job=sweep["job"]))["exit_code"] == 0
 
