@@ -21,6 +21,7 @@ from crdt.document import Document
 from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
+from node.agents.offers import Offers
 from node.api.server import Api, bind
 from node.features.extras.auctions.service import AuctionService
 from node.features.extras.cells.service import CellService
@@ -42,6 +43,8 @@ from node.home.folder import Home, NodeInfo
 from node.pages import cut_page
 from node.problem import Problem, not_found
 from node.schemas import service
+from node.services.agreed_prices import AgreedPrices
+from node.services.readers import Readers
 from protocols.committee import compute_faults, compute_quorum
 from protocols.genesis import Genesis
 from tests.api.fake_answers import FakeAnswers
@@ -98,6 +101,11 @@ class FakeNode(FakeViews):
         self.operations: list[bytes] = []
         self.auctions = FakeAuctions(self._key, self._publish)
         self.services |= {
+            Offers: SimpleNamespace(sharing=SimpleNamespace(trusted=())),
+            Readers: SimpleNamespace(
+                catch_up=trio.lowlevel.checkpoint, everybody=False, list_accounts=dict
+            ),
+            AgreedPrices: SimpleNamespace(list_refused=list),
             AuctionService: self.auctions,
             TaskPlanner: self.auctions,
             MarketService: self.market,

@@ -21,9 +21,9 @@ def test_agents_work_on_what_nobody_else_can_read(network, capability, tmp_path)
     ended = ("delivered", "settled")
     found = wait_until(lambda: (t := node.client.task(task["id"])).state in ended and t, "done")
     assert node.client.result(found.id) == b"7"
-    assert all(other.client.result(found.id).startswith(LABEL) for other in others)
-    told = others[0].econode("task", "result", found.id).err
-    assert "only its requester's node can read it" in told
+    (seller,) = (other for other in others if other.peer_id == found.executor)
+    assert seller.client.result(found.id).startswith(LABEL)
+    assert "only its requester's node can read it" in seller.econode("task", "result", found.id).err
     for each in network.nodes:
         blobs = read_files(each.home.blobs_path).values()
         assert blobs

@@ -44,7 +44,7 @@ _TEMPORARY_CODES = (
     "catching-up",
 )
 _NO_SELLER_TYPES = ("unknown-capability", "not-offered")
-_NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served")
+_NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served", "not-listed")
 _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")
 """Matches a version such as "3.12-x86_64-2": Python, architecture and capability number."""
 _ARCHITECTURES = ("x86_64", "aarch64")

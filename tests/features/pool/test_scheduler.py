@@ -242,9 +242,10 @@ def test_a_check_waits_for_its_seller_as_long_as_a_call_may_run():
     assert [each.patience_s for each in list_actions(world, actions.SendPack)] == [2, 600]
 
 
-def test_a_call_that_overruns_gets_more_time_and_a_long_one_is_left_to_tasks():
+def test_a_call_that_overruns_gets_ever_more_time():
     world = run([0.01, 1_000], seller(), checks="none")
-    assert [each.allowance_s for each in list_actions(world, actions.SendPack)] == [600, 30, 300]
+    packs = list_actions(world, actions.SendPack)
+    assert [each.allowance_s for each in packs] == [600, 30, 300, 3_000]
     assert is_right(world)
 
 
