@@ -49,8 +49,8 @@ class RecipientBook:
         self._db = open_database(path, _FORMAT)
         self.is_party: Callable[[bytes, bytes], bool] = lambda _name, _account: False
         self._offered: dict[tuple[bytes, bytes], None] = {}
-        self._unwritten: dict[tuple[bytes, bytes], None] = {}
-        """The rows that a full disk has refused. They count, and go with the next write."""
+        self._unwritten: dict[bytes, set[bytes]] = {}
+        """The recipients that await a write, as on a full disk. They count already."""
         self._warning = ""
 
     def close(self) -> None:
@@ -61,16 +61,14 @@ class RecipientBook:
 
     def has(self, name: bytes, account: bytes) -> bool:
         query = "SELECT 1 FROM recipients WHERE name = ? AND account = ?"
-        if name == EMPTY_BLOB or (name, account) in self._unwritten:
+        if name == EMPTY_BLOB or account in self._unwritten.get(name, ()):
             return True
         return bool(self._db.execute(query, (name, account)).fetchall())
 
     def is_anothers(self, name: bytes, account: bytes) -> bool:
         """Whether the name has recipients, and the account is none of them."""
         query = "SELECT 1 FROM recipients WHERE name = ? LIMIT 1"
-        is_taken = self._db.execute(query, (name,)).fetchall() or any(
-            name == each for each, _ in self._unwritten
-        )
+        is_taken = name in self._unwritten or self._db.execute(query, (name,)).fetchall()
         return bool(is_taken) and not self.has(name, account)
 
     def may_get(self, name: bytes, account: bytes) -> bool:
@@ -84,18 +82,25 @@ class RecipientBook:
         """Let an account fetch what this node asks it to store."""
         put_newest(self._offered, (name, account), None, _IN_MEMORY_MAX)
 
-    def add(
-        self, rows: Iterable[tuple[bytes, bytes]], read_to: tuple[bytes, int] | None = None
-    ) -> None:
-        """Record names with a recipient each. `read_to` is a committee, and the position up to
-        which its log is now recorded."""
-        for row in rows:
-            put_newest(self._unwritten, row, None, _IN_MEMORY_MAX)
+    def add(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Record names with a recipient each."""
+        self.note(rows)
+        self.save()
+
+    def note(self, rows: Iterable[tuple[bytes, bytes]]) -> None:
+        """Like `add`, but the rows go to disk with the next `save`."""
+        for name, account in rows:
+            accounts = self._unwritten.get(name, set())
+            accounts.add(account)
+            put_newest(self._unwritten, name, accounts, _IN_MEMORY_MAX)
+
+    def save(self, read_to: tuple[bytes, int] | None = None) -> None:
+        """`read_to` is a committee, and the position up to which its log is now recorded."""
         today = _today()
         with self._writing():
             self._db.executemany(
                 "INSERT OR IGNORE INTO recipients VALUES (?, ?, ?)",
-                [(*row, today) for row in self._unwritten],
+                [(name, x, today) for name, accounts in self._unwritten.items() for x in accounts],
             )
             if read_to is not None:
                 self._db.execute("REPLACE INTO logs VALUES (?, ?)", read_to)

@@ -59,9 +59,8 @@ class Deliveries:
         self._place = place
         self._files = place.services[Files]
         self._requests: dict[bytes, deque[bytes]] = {}
-        self.taken_files: dict[bytes, list[bytes]] = {}
-        """For the latest outputs with a receipt of this member: the roots of their files that
-        have recipients, and so would not go to whoever reads the output."""
+        self.output_files: dict[bytes, list[bytes]] = {}
+        """For the latest outputs with a receipt of this member: the roots of their files."""
         self._nursery: trio.Nursery | None = None
         place.receipts.on_delivery = self._queue_request
 
@@ -91,9 +90,8 @@ class Deliveries:
                 output = self._requests[peer].popleft()
                 with suppress(BlobAbsent):
                     if all(map(self._holds, files := await self._read(output))):
-                        book = self._files.transfers.book
-                        taken = [x.root for x in files if book.is_anothers(x.root, b"")]
-                        put_newest(self.taken_files, output, taken, _OUTPUTS_MAX)
+                        roots = [file.root for file in files]
+                        put_newest(self.output_files, output, roots, _OUTPUTS_MAX)
                         self._place.receipts.send_receipt(
                             peer, (output, compute_digest_with_files(output))
                         )

@@ -7,7 +7,7 @@ its own, and have a seller return it. So a member orders such a task only once i
 the content, and a result counts only if its seller has.
 """
 
-from collections.abc import Iterable, Iterator
+from itertools import product
 
 import trio
 
@@ -15,8 +15,10 @@ from crdt.facts import (
     Awarded,
     Delivered,
     Fact,
+    SampleOpened,
     TaskEnded,
     TaskOpened,
+    TaskTerms,
     VerifiersDrawn,
     WorkRevealed,
     load_own_fact,
@@ -31,12 +33,17 @@ from protocols.bounded import put_newest
 from protocols.economy.model import Task
 from protocols.economy.operations.operation import OpenTasks
 from protocols.pbft.pool import Request
-from protocols.step import Executed
+from protocols.step import Executed, Transferred
 
 _EXPIRE_SECONDS = 86_400.0
 _FOLLOWED_MAX = 65_536
 _PAGE = 1_024
-_Row = tuple[bytes, bytes]
+_FOLLOWED_FACTS = (
+    *(TaskOpened, Awarded, VerifiersDrawn, WorkRevealed),
+    *(SampleOpened, TaskEnded, Delivered),
+)
+_PUBLISHED = b""
+"""Stands among the recipients of a digest that the ledger shows."""
 
 
 class TaskParties:
@@ -80,7 +87,10 @@ class TaskParties:
 
 
 class TaskRecorder(Woken):
-    """Records the recipients that outlast the tasks of one committee, and screens new tasks."""
+    """Records the recipients that outlast the tasks of one committee, and screens new tasks.
+
+    Every node records every task: it may store the task's blobs, now or as a later member.
+    """
 
     def __init__(self, place: Place) -> None:
         super().__init__()
@@ -94,66 +104,76 @@ class TaskRecorder(Woken):
 
     async def load(self) -> None:
         self._place.seat.core.screens.append(self._may_order)
-        for task in self._place.chain.state.books.tasks.values():
-            self._follow(task.id, task.requester)
         await self._read_log()
+        self._record_open_tasks()
+
+    def on_transferred(self, transferred: Transferred) -> None:
+        self._record_open_tasks()
 
     def on_executed(self, executed: Executed) -> None:
-        kinds = TaskOpened, Awarded, VerifiersDrawn, WorkRevealed, TaskEnded, Delivered
-        facts: list[Fact] = executed.find(*kinds)
-        if rows := [row for fact in facts for row in self._list_rows(fact)]:
-            self._book.add(rows, (self._place.id, executed.position))
+        facts: list[Fact] = executed.find(*_FOLLOWED_FACTS)
+        for fact in facts:
+            self._record(fact)
+        if facts:  # also without a new row, or `_read_log` would grant what was refused here
+            self._book.save((self._place.id, executed.position))
         self._place.node.blobs.retry_reads()
 
-    def _list_rows(self, fact: Fact) -> Iterable[_Row]:
+    def _record(self, fact: Fact) -> None:
         match fact:
             case TaskOpened():
-                self._follow(fact.task, fact.requester)
-                return self._list_inputs(fact)
-            case Awarded() | VerifiersDrawn():  # a light node hears of a task only now
-                if task := self._place.chain.state.get_task(fact.task):
-                    self._follow(fact.task, task.requester)
+                self._record_input(fact.task, fact.requester, fact.input, fact.terms)
+            case Awarded() | VerifiersDrawn() if fact.task not in self._parties:
+                # A light node hears of another's task only now.
+                if task := self._place.chain.state.books.tasks.get(fact.task):
+                    self._record_input(task.id, task.requester, task.input, task.terms)
             case WorkRevealed():
-                return self._list_outputs(fact)
+                self._record_output(fact.task, fact.party, fact.output)
+            case SampleOpened() if fact.compared:
+                self._book.note([(fact.compared.found[-32:], _PUBLISHED)])
             case TaskEnded():
                 self._parties.pop(fact.task, None)
                 self._outputs.pop(fact.task, None)
-            case Delivered() if fact.blob and self._has_shown(fact.blob, fact.party):
-                return self._list_delivery(fact)
-        return ()
+            case Delivered() if fact.blob and self._is_authors(fact.blob, fact.party):
+                self._record_delivery(fact, fact.blob)
 
-    def _follow(self, task: bytes, buyer: bytes) -> None:
+    def _record_open_tasks(self) -> None:
+        for task in self._place.chain.state.books.tasks.values():
+            self._record_input(task.id, task.requester, task.input, task.terms)
+            for party, work in task.works.items():
+                if work.output is not None:
+                    self._record_output(task.id, party, work.output)
+        self._book.save()
+
+    def _record_input(self, task: bytes, buyer: bytes, digest: bytes, terms: TaskTerms) -> None:
         put_newest(self._parties, task, self._parties.get(task, {buyer}), _FOLLOWED_MAX)
+        self._book.note(_list_input_rows(buyer, digest, terms))
 
-    def _list_inputs(self, fact: TaskOpened) -> Iterator[_Row]:
-        # Whoever knows a file's root may get the file, unless the book says otherwise.
-        yield from ((file.root, fact.requester) for file in fact.terms.files or ())
-        if self._place.committee.is_member(self._me):
-            yield fact.input, fact.requester
+    def _record_output(self, task: bytes, author: bytes, output: bytes) -> None:
+        parties = self._parties.get(task, set())
+        parties.add(author)
+        outputs = self._outputs.get(task, set())
+        put_newest(self._outputs, task, outputs, _FOLLOWED_MAX)
+        if self._is_authors(output, author):
+            roots = self._place.services[Deliveries].output_files.get(output, ())
+            outputs.update([output, *(x for x in roots if self._has_shown(x, author))])
+        self._book.note([(output, _PUBLISHED), *product(outputs, parties)])
 
-    def _list_outputs(self, fact: WorkRevealed) -> list[_Row]:
-        parties = self._parties.get(fact.task, set())
-        parties.add(fact.party)
-        outputs = self._outputs.get(fact.task, set())
-        put_newest(self._outputs, fact.task, outputs, _FOLLOWED_MAX)
-        is_stored_here = self._me in parties or self._place.committee.is_member(self._me)
-        if is_stored_here and self._has_shown(fact.output, fact.party):
-            files = self._place.services[Deliveries].taken_files.get(fact.output, ())
-            outputs.update([fact.output, *(x for x in files if self._has_shown(x, fact.party))])
-        return [(output, party) for output in outputs for party in parties]
-
-    def _list_delivery(self, fact: Delivered) -> list[_Row]:
-        assert fact.blob is not None
+    def _record_delivery(self, fact: Delivered, blob: bytes) -> None:
         auction = self._place.chain.state.books.auctions.get(fact.auction)
-        parties = {fact.winner, fact.party, auction.opener if auction else fact.party}
-        return [(fact.blob, party) for party in parties]
+        parties = fact.winner, fact.party, auction.opener if auction else fact.party
+        self._book.note((blob, party) for party in (*parties, _PUBLISHED))
+
+    def _is_authors(self, digest: bytes, account: bytes) -> bool:
+        """Whether an account that names a result has it. The first to name a digest must."""
+        book = self._book
+        return account == self._me or book.has(digest, account) or not book.has(digest, _PUBLISHED)
 
     def _has_shown(self, name: bytes, account: bytes) -> bool:
-        """The first account that names a digest must have had its content."""
         return account == self._me or not self._book.is_anothers(name, account)
 
     async def _read_log(self) -> None:
-        """Record the tasks that the ledger got without this book, as under release 0.7.0."""
+        """Record the tasks that the ledger got without this book, as under release 0.7.0. That has
+        served them to everybody, so their claims need no proof."""
         place = self._place
         start = self._book.get_position(place.id)
         for kind in ("task_opened", "work_revealed", "delivered"):
@@ -162,21 +182,24 @@ class TaskRecorder(Woken):
                 place.id, count_max=_PAGE, after=after, kind=kind
             ):
                 after = page[-1].position, page[-1].item
-                facts = (load_own_fact(row.data) for row in page)
-                self._book.add([row for fact in facts for row in await self._list_past_rows(fact)])
-        self._book.add((), (place.id, place.chain.get_position()))
+                for row in page:
+                    await self._record_past(load_own_fact(row.data))
+                self._book.save()
+        self._book.save((place.id, place.chain.get_position()))
 
-    async def _list_past_rows(self, fact: Fact) -> Iterable[_Row]:
-        if isinstance(fact, TaskOpened):
-            return self._list_inputs(fact)
-        if isinstance(fact, Delivered):
-            return self._list_delivery(fact) if fact.blob else ()
-        assert isinstance(fact, WorkRevealed)
+    async def _record_past(self, fact: Fact) -> None:
         node = self._place.node
-        if not node.blobs.store.store.has(fact.output):
-            return ()
-        task = await node.ledger.get_task(self._place.id, fact.task)
-        return [(fact.output, x) for x in (fact.party, task.requester if task else fact.party)]
+        match fact:
+            case TaskOpened():
+                self._book.note(_list_input_rows(fact.requester, fact.input, fact.terms))
+            case Delivered() if fact.blob:
+                self._record_delivery(fact, fact.blob)
+            case WorkRevealed():
+                parties = [fact.party, _PUBLISHED]
+                if node.blobs.store.store.has(fact.output):
+                    task = await node.ledger.get_task(self._place.id, fact.task)
+                    parties += [task.requester] if task else []
+                self._book.note((fact.output, party) for party in parties)
 
     def _may_order(self, request: Request, peer: bytes) -> bool:
         """Whether the buyer has shown all that its tasks name; if not, ask it for the rest.
@@ -197,3 +220,8 @@ class TaskRecorder(Woken):
         for file in files:
             self._place.services[Files].transfers.ask_for_proof(file, buyer)
         return not (blobs or files)
+
+
+def _list_input_rows(buyer: bytes, digest: bytes, terms: TaskTerms) -> list[tuple[bytes, bytes]]:
+    roots = ((file.root, buyer) for file in terms.files or ())
+    return [(digest, buyer), (digest, _PUBLISHED), *roots]

@@ -50,6 +50,6 @@ def ask_for_agreement(
 
 def _is_stranger(bid: CommandBid, options: Options, known: Collection[str]) -> bool:
     """`--yes` and `--on` agree for this project, and are remembered once it has gone there."""
-    is_agreed = options.is_confirmed or options.on is not None
-    is_known = bid.reader == "unlisted" and bid.peer in known
-    return not (bid.reader == "listed" or is_agreed or is_known)
+    if bid.reader == "listed" or options.on is not None:
+        return False
+    return bid.reader == "removed" or not (options.is_confirmed or bid.peer in known)

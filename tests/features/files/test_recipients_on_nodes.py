@@ -3,10 +3,11 @@
 import pytest
 import trio
 
-from crdt.facts import TaskTerms
+from crdt.facts import Delivered, TaskTerms, WorkRevealed
 from node.replication import blobs, recipients
 from node.replication.blobs import BlobUnavailable
 from node.services.files import Files
+from node.services.task_privacy import TaskRecorder
 from protocols.economy.operations.operation import OpenTasks, TaskSpec
 from tests.features.recovery.group import open_group, until
 from tests.features.recovery.side_files import add_silent_seller
@@ -63,10 +64,15 @@ async def test_only_who_has_an_input_gets_it_or_names_it_in_a_task(tmp_path):
         serves = ann.node.services[Files].transfers._may_serve
         assert (serves(file, bob.key.public), serves(file, cy.key.public)) == (True, False)
 
-        screen = ann.place.seat.core.screens
-        verdicts = []
-        screens = list(screen)
-        screen[:] = [lambda *x: verdicts.append(all(y(*x) for y in screens)) or verdicts[-1]]
+        screens, verdicts = ann.place.seat.core.screens, []
+        may_order = ann.place.services[TaskRecorder]._may_order
+
+        def watch(request, peer):
+            if request.operation.body == order:
+                verdicts.append(may_order(request, peer))
+            return True
+
+        screens.insert(0, watch)
         await cy.place.account.submit(order)  # with Bob's receipts, which the ledger shows
         await until(lambda: len(verdicts) > 1, "a repeated order")
         assert not any(verdicts)
@@ -84,3 +90,19 @@ async def test_two_who_send_one_input_at_once_both_become_its_recipients(tmp_pat
                 nursery.start_soon(make_order, buyer, ann, SCAN)
         digest = await ann.node.blobs.store.put(SCAN)
         assert all(ann.node.blobs.recipients.has(digest, x.key.public) for x in buyers)
+
+
+async def test_naming_anothers_input_as_a_result_or_delivery_earns_no_right(tmp_path):
+    async with open_group(tmp_path) as group:
+        ann, bob, cy = group.founder, await group.add("bob"), await group.add("cy")
+        await add_silent_seller(ann)
+        await open_task(bob, ann, order := await make_order(bob, ann))
+        await group.level()
+        digest, own, thief = order.tasks[0].input, b"o" * 32, cy.key.public
+        for holder in (ann, bob):
+            record = holder.place.services[TaskRecorder]._record
+            for blob in (digest, own):
+                record(WorkRevealed(task=own, round=1, party=thief, output=blob, output_bytes=1))
+                record(Delivered(auction=own, winner=thief, party=thief, blob=blob, note=""))
+            book = holder.node.blobs.recipients
+            assert (book.may_get(digest, thief), book.may_get(own, thief)) == (False, True)

@@ -112,7 +112,7 @@ def test_a_command_goes_to_a_stranger_only_by_a_yes_for_its_project():
     assert list_usable(bids) == ["bob"]
     assert list_usable(bids, is_confirmed=True) == ["bob", "cy"]
     assert list_usable(bids[:1], on="cy") == list_usable(bids[:1], known=["cy"]) == ["cy"]
-    assert list_usable([make_bid("cy", reader="removed")], known=["cy"]) == []
+    assert list_usable([make_bid("cy", reader="removed")], known=["cy"], is_confirmed=True) == []
 
 
 def test_only_a_budget_stands_for_the_yes_to_a_price():

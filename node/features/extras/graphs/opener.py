@@ -238,7 +238,8 @@ class TaskOpener:
                 and chooser.may_use_other_committees(batch)
             ):
                 place, count = await chooser.choose_place(batch, *await chooser.quote(batch))
-            specs = await make_specs(place, replace(batch, tasks=batch.tasks[:count]))
+            batch = replace(batch, tasks=batch.tasks[:count])
+            specs = await make_specs(place, batch, run.order.job.graph.budget is not None)
         except Problem as problem:
             if place.id != run.order.committee:
                 chooser.note_refusal(place, problem)

@@ -73,7 +73,8 @@ class Chooser:
 
     async def quote(self, batch: TaskBatch) -> tuple[Chosen, int]:
         """Return the batch's capability, and the most that its first task can cost."""
-        (spec,) = await make_specs(self._node.main, replace(batch, tasks=batch.tasks[:1]))
+        first = replace(batch, tasks=batch.tasks[:1])
+        (spec,) = await make_specs(self._node.main, first, has_budget=True)  # it buys nothing
         return self.choose_capability(batch), compute_task_cost_max(self._node.main, spec)
 
     def choose_pack_size(self, similar_tasks: Sequence[bytes], inputs_left: int | None) -> PackSize:

@@ -41,14 +41,14 @@ class TaskAgreements(Woken):
         """By capability and seller: the work and its price at the latest order. A seller could post
         another price by the time of its award."""
 
-    def exclude_unlisted(self, chosen: Chosen, terms: TaskTerms) -> TaskTerms:
+    def exclude_unlisted(self, capability: bytes, terms: TaskTerms, name: str = "") -> TaskTerms:
         """Have a task of functions avoid all who may not read it. Raises Problem."""
-        if not self._is_functions(chosen):
+        if not self._is_functions(capability, name):
             return terms
         books, me = self._place.chain.state.books, self._place.node.key.public
         named = set(terms.avoid or ())
         unlisted = {key for key in books.agents if not self._readers.allows(key)} - named
-        offering = set(books.list_eligible(chosen.id, me, None)) - named
+        offering = set(books.list_eligible(capability, me, None)) - named
         if offering and offering <= unlisted:
             detail = "no seller of functions is on your list of who may read your work"
             raise Problem("not-listed", detail, remedy=suggest_allowing(offering), status=409)
@@ -58,9 +58,10 @@ class TaskAgreements(Woken):
                 " who may read your work, so functions go only as direct calls"
             )
             raise Problem("no-seller", detail, remedy="see `econode peers --readers`", status=409)
-        # The others are named while there is room: they may begin to offer it while the task waits.
-        ranked = sorted(unlisted, key=lambda key: (key not in offering, key))
-        return _avoid(terms, ranked[: AVOIDED_MAX - len(named)])
+        # Some others are named too: they may begin to offer it while the task waits. Room stays for
+        # dear and outvoted sellers, and for the seller that a second copy must avoid.
+        room = max(0, AVOIDED_MAX // 2 - len(named | (offering & unlisted)))
+        return _avoid(terms, [*(offering & unlisted), *sorted(unlisted - offering)[:room]])
 
     def exclude_dear(self, chosen: Chosen, terms: TaskTerms, supply: Supply) -> TaskTerms:
         """Have a task avoid those whose prices take a new yes. Raises Problem if it needs them."""
@@ -90,13 +91,14 @@ class TaskAgreements(Woken):
                 if quote := self._quoted.get((task.capability, seller)):
                     self._prices.note_purchase(seller, *quote)
 
-    def _is_functions(self, chosen: Chosen) -> bool:
-        if chosen.name in (CAPABILITY, ACCEPTED_CAPABILITY):
-            self._functions.add(chosen.id)
-        return chosen.id in self._functions
+    def _is_functions(self, capability: bytes, name: str) -> bool:
+        if name in (CAPABILITY, ACCEPTED_CAPABILITY):
+            self._functions.add(capability)
+        return capability in self._functions
 
     def _name_work(self, chosen: Chosen) -> str:
-        return FUNCTIONS if self._is_functions(chosen) else name_capability(chosen.name)
+        is_functions = self._is_functions(chosen.id, chosen.name)
+        return FUNCTIONS if is_functions else name_capability(chosen.name)
 
 
 def _avoid(terms: TaskTerms, sellers: Collection[bytes]) -> TaskTerms:

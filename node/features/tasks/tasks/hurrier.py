@@ -22,6 +22,7 @@ from node.consensus.account import Ordered
 from node.consensus.listeners import Woken
 from node.features.tasks.forecasts.service import Forecasts
 from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.schemas import Hurried
 from node.grants.costs import list_parts
 from node.grants.makers import check_tasks
@@ -151,7 +152,9 @@ class Hurrier(Woken):
         self._active_races += 1
         others = [key for key in place.committee.members if key != place.node.key.public]
         try:
-            spec = replace(spec, terms=exclude_avoided(place, spec.capability, spec.terms))
+            terms = exclude_avoided(place, spec.capability, spec.terms)
+            terms = place.services[TaskAgreements].exclude_unlisted(spec.capability, terms)
+            spec = replace(spec, terms=terms)
             with explained():
                 check_terms(place.chain.state.parameters, spec.terms, spec.duration_ms, spec.budget)
             ASKER.set(asker)

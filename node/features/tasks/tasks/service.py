@@ -114,7 +114,7 @@ class TaskService:
         if job is not None:
             batch = pin_versions(self._place, job, batch, names)
         notes = list_notes(self._place, batch)
-        specs = await make_specs(self._place, batch, job.record.order.budget if job else None)
+        specs = await make_specs(self._place, batch)
         if batch.reserve_max is not None:
             specs = take_reservable(self._place, specs, batch, batch.reserve_max)
         if not once.is_repeated():

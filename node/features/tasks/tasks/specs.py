@@ -23,6 +23,7 @@ from node.features.ledger.crossings.schemas import FundingRequest
 from node.features.tasks.files.service import add_files_to_terms, truncate_to_file_limit
 from node.features.tasks.forecasts.outvoted import Outvoted
 from node.features.tasks.forecasts.service import Forecasts
+from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.capability_names import Chosen, choose_capability
 from node.place import Place
@@ -44,14 +45,17 @@ from protocols.named_rules import SINCE
 
 
 async def make_specs(
-    place: Place, wanted: TaskBatch | FundingRequest, job_budget: int | None = None
+    place: Place, wanted: TaskBatch | FundingRequest, has_budget: bool = False
 ) -> list[TaskSpec]:
     """Build the task specifications for the committee of `place`, choosing the terms that the
-    request omits. A budget, of the tasks or their job, stands for a yes to any price.
+    request omits. A budget stands for a yes to any price: that of the tasks, of their job, or of
+    a caller that `has_budget`.
 
     Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`.
     """
     agreements = place.services[TaskAgreements]
+    if isinstance(wanted, TaskBatch) and wanted.run:
+        has_budget |= place.services[Jobs].get_run(wanted.run).record.order.budget is not None
     await place.services[Readers].catch_up()
     resolved = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
@@ -60,7 +64,7 @@ async def make_specs(
         gather = partial(gather_supply, place, chosen.id, chosen.verification, only_to_quote=True)
         supply = await gather(terms)
         check_fit(place, chosen.id, terms)
-        if wanted.budget is None and job_budget is None:
+        if wanted.budget is None and not has_budget:
             narrower = agreements.exclude_dear(chosen, terms, supply)
             terms, supply = narrower, supply if narrower is terms else await gather(narrower)
         agreements.note_order(chosen, supply)
@@ -144,7 +148,7 @@ def make_checked_terms(place: Place, chosen: Chosen, options: TaskOptions) -> Ta
     _check_verification_terms(options.make_terms(chosen.verification))
     terms = options.make_terms(chosen.verification, make_votes(place, chosen, options))
     terms = exclude_avoided(place, chosen.id, terms)
-    terms = place.services[TaskAgreements].exclude_unlisted(chosen, terms)
+    terms = place.services[TaskAgreements].exclude_unlisted(chosen.id, terms, chosen.name)
     return place.services[Outvoted].exclude_from_terms(place, chosen.id, terms)
 
 
