@@ -16,6 +16,7 @@ from node.commands.copying import register_command_tree
 from node.commands.governance import committee, genesis, member, stake, upgrade
 from node.commands.group import Group
 from node.commands.ledgers import proof, recovery, trace
+from node.commands.peers import command as peers_command
 from node.commands.peers import directory, reputation
 from node.commands.repeated import guard_plugin
 from node.commands.status import network
@@ -156,6 +157,7 @@ app = make_app(
 home.register(app)
 app.command("start")(start.start)
 network.register(app)
+peers_command.register(app)
 doctor.register(app)
 app.add_typer(config.app, name="config")
 mcp.register(app)

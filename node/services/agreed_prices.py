@@ -4,6 +4,7 @@ The first purchase sets it, and only the owner's yes raises it, so small steps c
 the limit. A price has several parts, such as that of a second, and each has its own limit.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Mapping
 from math import inf
@@ -30,6 +31,13 @@ _LOSS = "the next purchase at each seller then sets its price"
 Part = Literal["call", "input", "output", "second", "lease"]
 Price = Mapping[Part, int]
 """Millionths of a credit for each unit. A part that a way of buying lacks is left out."""
+_UNITS: dict[Part, tuple[str, int]] = {
+    "call": ("a call", MICRO),
+    "input": ("a million bytes or tokens of input", 1),
+    "output": ("a million bytes or tokens of output", 1),
+    "second": ("a second", MICRO),
+    "lease": ("a second of allowed time", MICRO),
+}
 
 
 class _Entry(msgspec.Struct):
@@ -49,7 +57,7 @@ class _File(msgspec.Struct, frozen=True):
 
 def name_capability(name: str) -> str:
     """The kind of work of a capability. It has no version, which a seller could raise at will."""
-    return f"the capability {name}"
+    return f"capability:{name}"
 
 
 def price_call(rates: Rates) -> Price:
@@ -62,8 +70,9 @@ def price_time(per_ms: int, per_byte: int = 0) -> Price:
     return {"second": 1_000 * per_ms, "input": per_byte}
 
 
-def suggest_accepting(seller: bytes) -> str:
-    return f"the node's owner agrees by `econode peers --accept-price {compute_peer_id(seller)}`"
+def suggest_accepting(seller: bytes, work: str) -> str:
+    command = f"econode peers --accept-price {compute_peer_id(seller)} --work {shlex.quote(work)}"
+    return f"the node's owner agrees by `{command}`"
 
 
 class AgreedPrices:
@@ -104,16 +113,17 @@ class AgreedPrices:
         if lower := {x: n for x, n in dear.items() if n < entry.asked.get(x, inf)}:
             entry.asked = entry.asked | lower
             self._save()
-        if not all(agreed[part] for part in dear):
-            return f"it asks a price for what was free in {work}"
-        factor = max(amount / agreed[part] for part, amount in dear.items())
-        return f"it asks {factor:,.0f} times the price that you agreed to for {work}"
+        part, amount = next(iter(dear.items()))
+        unit, scale = _UNITS[part]
+        asked, before = (f"{number / scale:,.10g}" for number in (amount, agreed[part]))
+        return f"its price for {work} is {asked} credits {unit}, over ten times the agreed {before}"
 
     def check(self, seller: bytes, work: str, price: Price) -> None:
         """Raises Problem if this price takes a new yes or a budget."""
         if objection := self.find_objection(seller, work, price):
             detail = f"seller {compute_peer_id(seller)}: {objection}"
-            remedy = f"give a budget, or {suggest_accepting(seller)}; nothing was paid"
+            accepting = suggest_accepting(seller, work)
+            remedy = f"give a budget that covers it, or {accepting}; nothing was paid"
             raise Problem("too-dear", detail, remedy=remedy, status=409)
 
     def note_purchase(self, seller: bytes, work: str, price: Price) -> None:

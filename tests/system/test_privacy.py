@@ -165,7 +165,9 @@ def test_a_stranger_and_a_new_price_each_take_one_yes(tmp_path):
         pair.run("ann", "exec", "--budget", "50", "true")
         pair.run_python("ann", "-c", FUNCTION.replace("local=0", "local=0, budget=5000"))
         assert accept in refuse("-m", "node.cli", "exec", "true", code=125)
-        pair.run("ann", "peers", "--accept-price", cy)
+        assert "--work" in pair.run("ann", "peers", "--accept-price", cy, code=1)
+        for work in ("commands", "functions"):
+            pair.run("ann", "peers", "--accept-price", cy, "--work", work)
         pair.run("ann", "exec", "true")
         pair.run_python("ann", "-c", FUNCTION)
 

@@ -23,8 +23,8 @@ def withhold_unagreed(bid: CommandBid, options: Options, known: Collection[str])
     if _is_stranger(bid, options, known):
         return replace(bid, obstacle=f"{UNLISTED}, until `econode peers --allow {bid.peer}`")
     if bid.too_dear and options.budget is None:
-        remedy = f"give a budget, or agree by `econode peers --accept-price {bid.peer}`"
-        return replace(bid, obstacle=f"{bid.too_dear}; {remedy}")
+        command = f"econode peers --accept-price {bid.peer} --work commands"
+        return replace(bid, obstacle=f"{bid.too_dear}; give a budget, or agree by `{command}`")
     return bid
 
 
@@ -35,8 +35,10 @@ def ask_for_agreement(
     display = link.display
     name = format_peer_name(bid.peer, bid.name)
     if _is_stranger(bid, options, known):
-        display.print_status(f"{name} could run it, but {UNLISTED}")
-        if display.ask("May it read your commands, functions and prompts? [y/N]") not in YES:
+        cause = "you have taken it off your list" if bid.reader == "removed" else UNLISTED
+        display.print_status(f"{name} could run it, but {cause}")
+        question = "May it read your commands, functions and prompts from now on? [y/N]"
+        if display.ask(question) not in YES:
             return False
         link.call(routes.AGREE, allow=bid.peer)
     if bid.too_dear and options.budget is None:

@@ -9,7 +9,6 @@ from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
-from econode.exec.place.agreement import ask_for_agreement, withhold_unagreed
 from econode.exec.place.award import Demand, Offer
 from econode.pool.termination import start_thread
 from econode.problem import Problem
@@ -61,6 +60,8 @@ class Auction:
         """Like `rank`, but if only bids that take a yes could win, ask the owner about the best."""
         ranking = self.rank(ties)
         if is_owner and (bid := ranking.find_unagreed()) and self._link.display.can_ask():
+            from econode.exec.place.agreement import ask_for_agreement  # most runs ask nothing
+
             is_agreed = ask_for_agreement(self._link, bid, self._options, ties.known_sellers)
             return self.rank(ties) if is_agreed else ranking
         return ranking
@@ -93,8 +94,11 @@ class Ranking:
         self._ties = ties
         cores = options.cores or response.busy_cores
         self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
-        self._stated = response.bids
-        bids = (withhold_unagreed(bid, options, ties.known_sellers) for bid in response.bids)
+        bids = self._stated = response.bids
+        if any(bid.reader != "listed" or bid.too_dear for bid in bids):
+            from econode.exec.place.agreement import withhold_unagreed  # most runs need none
+
+            bids = tuple(withhold_unagreed(bid, options, ties.known_sellers) for bid in bids)
         self.bids = sorted(bids, key=self._rank)
 
     def find_unagreed(self) -> CommandBid | None:

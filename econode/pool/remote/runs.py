@@ -16,7 +16,7 @@ _CANCELLED = Ending(Error("cancelled", "the pack was cancelled"))
 
 @dataclass(slots=True, eq=False)
 class Request:
-    """A pack as it is sent. `terms` are those of a durable run."""
+    """A pack as it is sent. `terms` are those of a durable run, or empty."""
 
     seller: str
     least_ms: int
@@ -59,7 +59,7 @@ class PackRequests:
         with self._lock:
             if self._try_send(request):
                 return
-            if not self._is_closed:
+            if request.terms and not self._is_closed:
                 self._unsent.append(request)
                 if not request.is_cancelled:
                     return
@@ -104,7 +104,7 @@ class PackRequests:
         self.give_up_unsent()
 
     def _on_ending(self, request: Request, ending: Ending) -> None:
-        if isinstance(ending.output, NotRunning):
+        if isinstance(ending.output, NotRunning) and request.terms:
             self.send(request)
         else:
             self._end(request, ending)

@@ -1,4 +1,4 @@
 """The commands about other nodes: `directory`, `reputation`, and the options of `peers`.
 
-The command `peers` itself is declared in `status/network.py`.
+The command `peers` itself is declared in `command.py`.
 """

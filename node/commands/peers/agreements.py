@@ -49,12 +49,21 @@ def change_readers(peer: str, is_allowed: bool, home: Path | None, as_json: bool
     show_readers(home, as_json)
     if not is_allowed:
         hint("work that it has already goes on: see `econode job list` and `job cancel`", as_json)
+        hint("`econode exec --forget` has it delete its copy of a project", as_json)
 
 
-def accept_price(peer: str, home: Path | None, as_json: bool) -> None:
-    with open_client(home) as client:
-        kinds = [x.work for x in client.call(routes.TRUSTED).refused_prices if x.peer_id == peer]
-        client.call(routes.RELOAD, accept_price=peer)
+def accept_price(peer: str, work: str | None, home: Path | None, as_json: bool) -> None:
+    """Without `work`, only one of the seller's prices may be waiting."""
     name = name_end(peer)
+    with open_client(home) as client:
+        waiting = [x.work for x in client.call(routes.TRUSTED).refused_prices if x.peer_id == peer]
+        if work is None and len(waiting) > 1:
+            detail = f"expected one refused price of {name}, got {len(waiting)}"
+            remedy = f"name one by --work: {', '.join(waiting)}"
+            raise Problem("invalid-request", detail, remedy=remedy)
+        kinds = [kind for kind in waiting if work in (None, kind)]
+        for kind in kinds:
+            client.call(routes.RELOAD, accept_price=peer, work=kind)
     lines = [f"you agree to the new price of {name} for {kind}" for kind in kinds]
-    show({"accepted": kinds}, as_json, lambda: lines or [f"no price of {name} waits for your yes"])
+    nothing = f"no such price of {name} waits for your yes"
+    show({"accepted": kinds}, as_json, lambda: lines or [nothing])

@@ -62,7 +62,7 @@ def test_small_steps_do_not_creep_past_ten_times_the_first_price(node):
         prices = AgreedPrices(node)
         prices.check(BOB, COMMANDS, price_time(rate))
         prices.note_purchase(BOB, COMMANDS, price_time(rate))
-    with pytest.raises(Problem, match="11 times"):
+    with pytest.raises(Problem, match=r"is 1.1 credits a second, over ten times the agreed 0.1"):
         prices.check(BOB, COMMANDS, price_time(1_100))
     for seller, work in ((CY, COMMANDS), (BOB, FUNCTIONS)):
         prices.check(seller, work, price_time(1_100))
@@ -86,7 +86,9 @@ def test_free_work_at_first_agrees_to_the_default_price_only(node):
     assert not prices.find_objection(BOB, FUNCTIONS, price_time(200, 5))
     assert prices.find_objection(BOB, FUNCTIONS, price_time(100_000))
     prices.note_purchase(BOB, "the model m", {"input": 0, "output": 7})
-    assert "was free" in prices.find_objection(BOB, "the model m", {"input": 9_000, "output": 7})
+    assert "the agreed 0" in prices.find_objection(
+        BOB, "the model m", {"input": 9_000, "output": 7}
+    )
 
 
 def test_a_seller_of_many_wares_pushes_out_only_its_own_prices(node, monkeypatch):

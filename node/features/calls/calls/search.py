@@ -79,6 +79,9 @@ class Search:
     credits_max`; None if no seller does.
     """
 
+    dear_seller: bytes | None = None
+    """A seller whose price takes a new yes."""
+
     plain: set[bytes] = field(default_factory=set)
     """The sellers that have failed at the order's preferred input."""
 
@@ -242,7 +245,7 @@ class SellerFinder:
                 continue
             initial_pause_ms = search.initial_pauses_ms.setdefault(seller, record.paused_until_ms)
             has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
-            if objection := order.judge(seller, record.rates) or self._judge_price(order, record):
+            if objection := order.judge(seller, record.rates) or self._judge_price(search, record):
                 record.note = objection
             elif search.tries[seller] < TRIES_PER_SELLER and not has_failed:
                 eligible.append((record, order.choose_rates(record.rates)))
@@ -266,11 +269,13 @@ class SellerFinder:
             )
         return affordable
 
-    def _judge_price(self, order: Order, record: SellerRecord) -> str:
+    def _judge_price(self, search: Search, record: SellerRecord) -> str:
         assert record.rates is not None
-        seller, price = record.seller, price_call(record.rates)
-        objection = order.work and self._prices.find_objection(seller, order.work, price)
-        return objection and f"{objection}, and {suggest_accepting(seller)}"
+        seller, work = record.seller, search.order.work
+        objection = work and self._prices.find_objection(seller, work, price_call(record.rates))
+        if objection:
+            search.dear_seller = seller
+        return objection
 
     def _is_free(self, record: SellerRecord) -> bool:
         """Whether the seller is one of the owner's machines, and needs no tab for these calls."""
@@ -303,6 +308,10 @@ class SellerFinder:
                 " above credits_max"
             )
             remedy = "send less, or ask for fewer tokens; [calls] credits_max is in config.toml"
+            raise Problem("too-dear", detail, remedy=remedy, status=403)
+        if search.dear_seller is not None and not search.tries:
+            detail = f"no seller takes this call of {market.name}: {market.explain()}"
+            remedy = suggest_accepting(search.dear_seller, search.order.work)
             raise Problem("too-dear", detail, remedy=remedy, status=403)
         rules = self._node.config.calls
         restriction = " that [calls] in config.toml allows" if rules.sellers or rules.avoid else ""

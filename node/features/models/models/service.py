@@ -387,7 +387,7 @@ class ModelService:
             conversation=_compute_conversation_id(meter),
             judge=partial(self._find_objection, name, choice),
             choose=choice.choose,
-            work=f"the model {name}",
+            work=f"model:{name}",
             message=message,
             silence_s=self._compute_silence_timeout(meter),
             explain=read_rejection,
