@@ -168,6 +168,7 @@ def test_a_light_node_calls_another(town):
 
 def test_a_light_node_without_an_offer_sells_a_model_to_another(town, tmp_path):
     assert town.buyer.econode("stake", "bond", 10_000).code == 0
+    assert town.worker.econode("peers", "--allow", town.buyer.peer_id).code == 0
     with (
         run_model(Script(models=("small",))) as server,
         Serving(town.buyer, tmp_path, "--openai", server.url),

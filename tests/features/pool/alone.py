@@ -13,7 +13,9 @@ from econode.pool import executor
 class Caller:
     async def ask_json(self, method, path, *_, **__):
         if path == "/v1/status":
-            return {}
+            return {"trading": {"works": True}}
+        if path == "/v1/trusted":
+            return {"peers": []}
         raise econode.Refused(404, "unknown-capability", "nobody offers it", "", "")
 
 
