@@ -99,7 +99,7 @@ def fold_auction(row: AuctionRow | None, fact: Fact, time_ms: int) -> AuctionRow
     return row
 
 
-def _end(row: AuctionRow, fact: "facts.AuctionEnded", time_ms: int) -> AuctionRow:
+def _end(row: AuctionRow, fact: facts.AuctionEnded, time_ms: int) -> AuctionRow:
     replace = msgspec.structs.replace
     if not fact.awards:
         return replace(row, state="unsold", price=None, ended_ms=time_ms)

@@ -65,13 +65,13 @@ class WorkTally(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fie
     def counts(self) -> tuple[int, int, int, int]:
         return self.delivered, self.failed, self.wrong, self.paid
 
-    def decay(self, now_ms: int) -> "WorkTally":
+    def decay(self, now_ms: int) -> WorkTally:
         """The tally after the halvings that are due at `now_ms`."""
         halvings = max(0, now_ms - self.since_ms) // HALF_LIFE_MS
         since_ms = self.since_ms + halvings * HALF_LIFE_MS
         return WorkTally(self.seller, since_ms, *(count >> halvings for count in self.counts))
 
-    def add(self, later: "WorkTally") -> "WorkTally":
+    def add(self, later: WorkTally) -> WorkTally:
         """The sum of two tallies. Wrong work restarts the half-life, so it counts for that long."""
         decayed = self.decay(later.since_ms)
         since_ms = later.since_ms if later.wrong else decayed.since_ms

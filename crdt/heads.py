@@ -124,7 +124,7 @@ class ForkProof:
     proofs: tuple[bytes, bytes]
 
     @classmethod
-    def make(cls, author: bytes, position: int, one: bytes, other: bytes) -> "ForkProof":
+    def make(cls, author: bytes, position: int, one: bytes, other: bytes) -> ForkProof:
         return cls(author, position, (min(one, other), max(one, other)))
 
     def encode(self) -> bytes:

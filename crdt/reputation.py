@@ -98,7 +98,7 @@ class Masses:
     good: int = 0
     bad: int = 0
 
-    def fold(self, counted: Sequence[Rating]) -> "Masses":
+    def fold(self, counted: Sequence[Rating]) -> Masses:
         """The masses at the next snapshot, given the ratings that it counts."""
         good = sum(rating.good_counted for rating in counted)
         bad = sum(rating.bad_counted for rating in counted)
@@ -355,7 +355,7 @@ class ReputationView:
         ]
 
     @classmethod
-    def load(cls, plain: Any) -> "ReputationView":
+    def load(cls, plain: Any) -> ReputationView:
         """The inverse of `dump`. Raises InvalidSchema."""
         view = cls()
         dumped = schema.convert(plain, ReputationRow)

@@ -78,7 +78,7 @@ class StakeView:
         """Returns each account's credits in the bucket, in the order of `accounts`."""
         keys = zip(accounts, repeat(bucket))
         defaults = repeat(0)
-        return list(map(self._balances.get, keys, defaults))
+        return list(map(self._balances.get, keys, defaults, strict=False))
 
     def restore(
         self, balances: Iterable[tuple[bytes, Bucket, int]], accounts: Iterable[bytes]

@@ -190,7 +190,7 @@ def devnet(
 
 
 def _run_in_folder(
-    home: Path | None, open_plan: "partial[Manifest]", wish: "_Wish", command: list[str] | None
+    home: Path | None, open_plan: partial[Manifest], wish: _Wish, command: list[str] | None
 ) -> int:
     """Run the job, or the user's `command`, on a devnet; return the exit code."""
     from devnet import own_job
@@ -215,7 +215,7 @@ def _run_in_folder(
     return code
 
 
-def _find_chaos(plan_file: Path | None, storm: int | None) -> "Plan | None":
+def _find_chaos(plan_file: Path | None, storm: int | None) -> Plan | None:
     from devnet.chaos.chance import draw_plan
     from devnet.chaos.plan import read_plan
 
@@ -224,14 +224,14 @@ def _find_chaos(plan_file: Path | None, storm: int | None) -> "Plan | None":
     return None if storm is None else draw_plan(storm)
 
 
-def _make_calm(nodes: int, roles: "Sequence[Byzantine]", seed: int | None) -> "Plan":
+def _make_calm(nodes: int, roles: Sequence[Byzantine], seed: int | None) -> Plan:
     from devnet.chaos.plan import Plan
 
     return Plan(nodes=nodes, roles=tuple(roles), seed=seed or 0)
 
 
 @contextlib.contextmanager
-def _make_small_disks(folder: Path, manifest: "Manifest", chaos: "Plan | None") -> Iterator[None]:
+def _make_small_disks(folder: Path, manifest: Manifest, chaos: Plan | None) -> Iterator[None]:
     """Give a small disk to each node whose disk the fault plan is going to fill.
 
     Exits with SKIPPED if this machine cannot mount one.
@@ -265,14 +265,14 @@ def _check_size(nodes: int, byzantine: int) -> None:
 class _Wish:
     """The options of one run. With `holds` the network stays up after the job until Ctrl-C."""
 
-    files: "tuple[SourceFile, ...]"
-    restart: "Restart"
+    files: tuple[SourceFile, ...]
+    restart: Restart
     interactive: bool
     holds: bool
     json: bool
     keeps: bool
     """Whether to keep the nodes' folder: --keep was given, or the user chose the folder."""
-    chaos: "Plan | None" = None
+    chaos: Plan | None = None
     live: bool = False
     """Read commands that inject faults from standard input."""
     is_brief: bool = False
@@ -303,7 +303,7 @@ def _open_folder(
     return folder, done
 
 
-def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
+def _run(folder: Path, plan: Manifest, wish: _Wish) -> Summary:
     import msgspec
 
     from devnet.chaos import orders
@@ -355,7 +355,7 @@ def _run(folder: Path, plan: "Manifest", wish: _Wish) -> "Summary":
             chaos[1].close()
 
 
-def _run_first_command(network: "Devnet", obstacle: "Obstacle | None") -> "CommandReport":
+def _run_first_command(network: Devnet, obstacle: Obstacle | None) -> CommandReport:
     from devnet.command_report import CommandReport
     from devnet.first_command import FirstCommand
 
@@ -376,7 +376,7 @@ def _make_reporter(interactive: bool) -> Any:
     return PlainReporter(sys.stderr)
 
 
-def _hold(network: "Devnet", *, sells_commands: bool, is_brief: bool) -> None:
+def _hold(network: Devnet, *, sells_commands: bool, is_brief: bool) -> None:
     """Keep the network up until a signal arrives, which is the normal end.
 
     A node that ends is reported but is no failure: users may kill one to see what happens.
@@ -404,7 +404,7 @@ def _hold(network: "Devnet", *, sells_commands: bool, is_brief: bool) -> None:
 
 
 def list_commands(
-    network: "Devnet", *, sells_commands: bool = True, is_brief: bool = False
+    network: Devnet, *, sells_commands: bool = True, is_brief: bool = False
 ) -> list[str]:
     """List the running network's addresses, and commands that the user can try on it."""
     from devnet.command_report import TYPED

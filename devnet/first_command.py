@@ -259,7 +259,7 @@ def _keep_results(project: Path) -> str:
         for name in RESULTS:
             (kept / name).parent.mkdir(parents=True, exist_ok=True)
             write_atomic(kept / name, (project / name).read_bytes())
-    except (OSError, Problem):  # as in a container with a read-only root
+    except OSError, Problem:  # as in a container with a read-only root
         return str(project)
     return str(kept)
 

@@ -43,7 +43,7 @@ class Follower(threading.Thread):
     """
 
     def __init__(
-        self, number: int, home: Home, arrivals: "queue.SimpleQueue[Arrival]", *, detailed: bool
+        self, number: int, home: Home, arrivals: queue.SimpleQueue[Arrival], *, detailed: bool
     ) -> None:
         super().__init__(name=f"follower-{number}", daemon=True)
         self.number = number

@@ -33,8 +33,6 @@ def run_command(command: Sequence[str], environment: Mapping[str, str]) -> int:
 
 def _owns_terminal() -> bool:
     """Whether this process is in the foreground, and no pager behind a pipe needs the keys."""
-    if not hasattr(os, "waitid"):  # macOS, before Python 3.13
-        return False
     with contextlib.suppress(OSError):
         return os.tcgetpgrp(_TERMINAL) == os.getpgrp() and not stat.S_ISFIFO(os.fstat(1).st_mode)
     return False
@@ -65,7 +63,7 @@ def _set_foreground(group: int) -> None:
     signal.pthread_sigmask(signal.SIG_SETMASK, blocked)
 
 
-def _end(process: "subprocess.Popen[bytes]") -> None:
+def _end(process: subprocess.Popen[bytes]) -> None:
     """Stop the process and everything that it started."""
     for number in (signal.SIGTERM, signal.SIGKILL):
         with contextlib.suppress(ProcessLookupError, subprocess.TimeoutExpired):

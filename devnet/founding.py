@@ -40,7 +40,7 @@ def found(
         time.time_ns() // 1_000_000,
         tuple(Member(compute_peer_id(key.public), next(left, ""), bond, free) for key in members),
         accounts=tuple(Allotment(compute_peer_id(key.public), free) for key in accounts),
-        **{"semantics": SUPPORTED} | fields,
+        **{"semantics": SUPPORTED, **fields},
     )
 
 

@@ -274,7 +274,7 @@ def choose_ports(count: int) -> list[int]:
 def _read_ephemeral_lowest() -> int:
     try:
         return int(Path("/proc/sys/net/ipv4/ip_local_port_range").read_text().split()[0])
-    except (OSError, ValueError, IndexError):  # another system: the usual range
+    except OSError, ValueError, IndexError:  # another system: the usual range
         return _EPHEMERAL_LOWEST_DEFAULT
 
 

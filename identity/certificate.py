@@ -29,7 +29,7 @@ class Certificate:
     @classmethod
     def collect(
         cls, context: envelope.Context, payload: bytes, signatures: Mapping[bytes, bytes]
-    ) -> "Certificate":
+    ) -> Certificate:
         return cls(context, payload, tuple(sorted(signatures.items())))
 
     def encode(self) -> bytes:
@@ -45,7 +45,7 @@ class Certificate:
         )
 
     @classmethod
-    def decode(cls, data: bytes, network: bytes, *, size_max: int) -> "Certificate":
+    def decode(cls, data: bytes, network: bytes, *, size_max: int) -> Certificate:
         """Decode a certificate without checking signatures.
 
         Raises InvalidCbor or InvalidCertificate.

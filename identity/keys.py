@@ -60,7 +60,7 @@ class PrivateKey:
         object.__setattr__(self, "_expanded", expanded)
 
     @classmethod
-    def generate(cls) -> "PrivateKey":
+    def generate(cls) -> PrivateKey:
         return cls(os.urandom(SEED_BYTES))
 
     def sign(self, message: bytes) -> bytes:
@@ -201,7 +201,7 @@ def _open_sealed(data: bytes, passphrase: str | None) -> PrivateKey:
     try:
         box = ChaCha20Poly1305(_derive_encryption_key(passphrase, salt))
         return PrivateKey(box.decrypt(rest[:_NONCE_BYTES], rest[_NONCE_BYTES:], public))
-    except (InvalidTag, ValueError):
+    except InvalidTag, ValueError:
         raise InvalidKey("the pass phrase does not open this key file") from None
 
 

@@ -7,7 +7,7 @@ fields, as signed statements must (docs/spec/protocol.md).
 
 from collections.abc import Mapping
 from functools import cache
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final
 
 import msgspec
 from msgspec import inspect
@@ -36,8 +36,6 @@ Salt = Annotated[bytes, msgspec.Meta(min_length=32, max_length=32)]
 CommitteeId = Annotated[bytes, msgspec.Meta(min_length=16, max_length=16)]
 Name = Annotated[str, msgspec.Meta(min_length=1, max_length=64)]
 Text = Annotated[str, msgspec.Meta(max_length=512)]
-
-T = TypeVar("T")
 
 
 _SCALARS = frozenset((bytes, str, int, bool, type(None)))
@@ -149,7 +147,7 @@ def list_always(info: inspect.StructType) -> list[inspect.Field]:
     ]
 
 
-def decode(data: bytes, kind: type[T], *, size_max: int) -> T:
+def decode[T](data: bytes, kind: type[T], *, size_max: int) -> T:
     """Decode `data` as a `kind`. Raises InvalidCbor or InvalidSchema.
 
     Whether the encoding is deterministic is checked last, because that check encodes the value
@@ -168,7 +166,7 @@ def decode(data: bytes, kind: type[T], *, size_max: int) -> T:
     return decoded
 
 
-def convert(value: Any, kind: type[T]) -> T:
+def convert[T](value: Any, kind: type[T]) -> T:
     """Convert decoded CBOR to a `kind`. Raises InvalidSchema, naming the field."""
     try:
         return msgspec.convert(value, kind, builtin_types=(bytes,))
@@ -176,7 +174,7 @@ def convert(value: Any, kind: type[T]) -> T:
         raise InvalidSchema(str(error)) from None
 
 
-def convert_tagged(value: object, kinds: Mapping[Any, type[T]], description: str) -> T:
+def convert_tagged[T](value: object, kinds: Mapping[Any, type[T]], description: str) -> T:
     """Convert decoded CBOR to the class in `kinds` that its `type` names. Raises InvalidSchema."""
     tag = value.get("type") if isinstance(value, dict) else None
     if not isinstance(tag, str) or tag not in kinds:

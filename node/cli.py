@@ -51,7 +51,7 @@ def run(arguments: Sequence[str]) -> int:
         return code if isinstance(code, int) else DONE
     except typer.TyperException as error:
         return _report_usage(error, as_json)
-    except (KeyboardInterrupt, typer.Abort):
+    except KeyboardInterrupt, typer.Abort:
         return INTERRUPTED
     except Problem as problem:
         return _report(problem, as_json)

@@ -24,7 +24,7 @@ _UNUSED = ("trio", "anyio", "h2", "httpx._main")
 """Modules that httpx imports if it can. The quick commands do not need them, and block them."""
 
 
-def main() -> "NoReturn":
+def main() -> NoReturn:
     """Run the subcommand given on the command line, and end the process."""
     is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)

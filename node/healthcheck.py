@@ -20,7 +20,7 @@ def check(home: Path) -> str | None:
         info = json.loads((home / "node.json").read_bytes())
         address = str(info["api_address"])
         port = int(info["api_port"])
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return "no node is running: its node.json cannot be read"
     connection = http.client.HTTPConnection(
         _LOOPBACK_FOR_WILDCARD.get(address, address), port, timeout=TIMEOUT_S

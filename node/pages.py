@@ -4,15 +4,13 @@ A cursor is the name of the last item of the previous page; a page has the next 
 """
 
 from collections.abc import Callable, Sequence
-from typing import TypeVar
 
 from node.problem import Problem
 
-T = TypeVar("T")
 _DIGITS_MAX = 18  # any such number fits in a signed 64-bit integer
 
 
-def cut_page(
+def cut_page[T](
     items: Sequence[T], name: Callable[[T], str], limit: int, cursor: str | None
 ) -> tuple[tuple[T, ...], str | None]:
     """The page after the item called `cursor`, and the cursor of the next page, None at the end.

@@ -168,7 +168,7 @@ class NodeContext:
         return transport
 
     @property
-    def main(self) -> "Place":
+    def main(self) -> Place:
         """The place in the network's founding committee."""
         return self.places[self.main_id]
 

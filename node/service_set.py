@@ -6,12 +6,11 @@ on every service that defines it.
 
 import inspect
 from collections.abc import Awaitable, Callable, Iterable, Sequence
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 from node.consensus.driver import Listener
 from node.ledger.troubles import SupervisedNursery
 
-T = TypeVar("T")
 Sample = tuple[str, tuple[str, ...], float]
 """A metric's name, the values of its labels in their order, and its value."""
 Job = Callable[[], Awaitable[object]]
@@ -27,7 +26,7 @@ class ServiceSet:
     the node-wide services.
     """
 
-    def __init__(self, parent: "ServiceSet | None" = None) -> None:
+    def __init__(self, parent: ServiceSet | None = None) -> None:
         self._parent = parent
         self._by_class: dict[type, object] = {}
         self._by_role: dict[object, list[Any]] = {}
@@ -67,14 +66,14 @@ class ServiceSet:
         self.samplers: list[Callable[[], Iterable[Sample]]] = []
         """The services' `list_samples` methods, which give the current values of their metrics."""
 
-    def share(self, service: T) -> T:
+    def share[T](self, service: T) -> T:
         """Let others find `service` by its class. None of its methods is called."""
         self._by_class[type(service)] = service
         for role in type(service).__mro__[1:]:
             self._by_role.setdefault(role, []).append(service)
         return service
 
-    def add(self, service: T) -> T:
+    def add[T](self, service: T) -> T:
         """Register `service` as `share` does, and have the node call each hook that it defines.
 
         Raises TypeError for a service with only some of a listener's methods, or with a hook that
@@ -101,7 +100,7 @@ class ServiceSet:
                 registered.append(_get_hook(service, name))
         return self.share(service)
 
-    def build(
+    def build[T](
         self, factories: Iterable[Callable[[T], object]], context: T, *, is_idle: bool = False
     ) -> None:
         """Call each factory with `context`, and add the service that it returns, if any.
@@ -119,13 +118,13 @@ class ServiceSet:
             for hooks, length in lengths_before:
                 del hooks[length:]
 
-    def __getitem__(self, kind: type[T]) -> T:
+    def __getitem__[T](self, kind: type[T]) -> T:
         """The service of this class. Raises KeyError if no factory has made one so far."""
         if kind not in self._by_class and self._parent is not None:
             return self._parent[kind]
         return cast(T, self._by_class[kind])
 
-    def list_of(self, role: Callable[..., T]) -> Sequence[T]:
+    def list_of[T](self, role: Callable[..., T]) -> Sequence[T]:
         """The services that derive from the class `role`. Later ones appear in the same list.
 
         This is how a feature calls a later one, which it may not import.

@@ -7,9 +7,8 @@ that has the rule.
 
 from dataclasses import astuple, dataclass
 from functools import lru_cache
-from typing import Any, Generic, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 _V2: Any = 2
 _V3: Any = 3
 _V4: Any = 4
@@ -20,7 +19,7 @@ _V8: Any = 8
 
 
 @dataclass(frozen=True, slots=True)
-class Rules(Generic[T]):
+class Rules[T]:
     """One field for each rule. In `Rules[bool]` it says whether a version has the rule; in `SINCE`
     it is the first version that has it."""
 

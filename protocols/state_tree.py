@@ -48,7 +48,7 @@ def hash_chunks(chunks: Sequence[bytes]) -> bytes:
     return b"".join(hashlib.sha256(b"\x00" + chunk).digest() for chunk in chunks)
 
 
-def begin_leaf() -> "hashlib._Hash":
+def begin_leaf() -> hashlib._Hash:
     """The hash of one leaf, for a chunk that comes in pieces."""
     return hashlib.sha256(b"\x00")
 

@@ -34,7 +34,6 @@ Several steps may be joined with `extend` and driven as one.
 
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 import msgspec
 
@@ -46,8 +45,6 @@ from identity.certificate import Certificate
 from identity.envelope import Statement
 from protocols.light import EpochEnd
 from protocols.messages import Hop
-
-F = TypeVar("F", bound=Fact)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +104,7 @@ class Executed:
     def __post_init__(self) -> None:
         object.__setattr__(self, "_kinds", frozenset(map(type, self.facts)))
 
-    def find(self, *kinds: type[F]) -> list[F]:
+    def find[F: Fact](self, *kinds: type[F]) -> list[F]:
         """The facts of exactly these classes, in order: much quicker than `isinstance`."""
         if self._kinds.isdisjoint(kinds):
             return []
@@ -259,7 +256,7 @@ class Step(msgspec.Struct):
     faults: list[Fault] = []
     wake_ms: int | None = None
 
-    def extend(self, other: "Step") -> None:
+    def extend(self, other: Step) -> None:
         """Append the effects of a later input; the earlier wake-up time counts."""
         self.persist += other.persist
         self.sends += other.sends

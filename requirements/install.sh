@@ -5,7 +5,7 @@
 # `install.sh together NAME...` installs several of these lists at once, which is faster.
 # `install.sh bubblewrap` downloads that program if the system lacks it; it needs `native`.
 # `install.sh package` installs a copy of the project, where `project` links to the source.
-# ECONODE_VENV names another folder than .venv. PREFER_OPTIMISED=1 may take a faster Python.
+# ECONODE_VENV names another folder than .venv.
 # `install.sh check` says "whole" of a .venv that works.
 # Only pip and venv are used, nothing is compiled, and nothing without a locked hash is installed.
 # The Makefile stamps each step after it ended well, so an interrupted one starts over.
@@ -48,20 +48,21 @@ install_locked() {
     install --require-hashes --only-binary :all: --no-binary varint --no-binary python-baseconv "$@"
 }
 
-# Prints the system's Python of the same version if $1 was built without optimisations, as pyenv's
-# are.
-prefer_optimised() {
-    system=$("$1" -I -c 'import sys, sysconfig
-is_optimised = "--enable-optimizations" in sysconfig.get_config_var("CONFIG_ARGS")
-print(sys.argv[1] if is_optimised else "/usr/bin/python3.%d" % sys.version_info[1])' "$1")
-    PYTHON=$system sh requirements/python.sh 2>/dev/null || echo "$1"
-}
-
 # pip would write bytecode on one core, and for the packages' own tests too. Like pip, this passes
 # over files that are not valid in this version of Python.
 compile_packages() {
     echo "setup: compiling them, so that commands start quickly"
     show_progress "$VENV"/bin/python -W ignore -m compileall -qq -j 0 -x /tests/ "$VENV"/lib || :
+}
+
+check_wheels() {
+    case $1 in
+    market | fuzz)
+        "$VENV"/bin/python -c 'import sys; sys.exit(sys.version_info >= (3, 15))' ||
+            fail "the optional part $1 has no wheels for Python 3.15. Install Python 3.14, \
+and install Econode anew: by install.sh, or in a clone after \`make clean\`"
+        ;;
+    esac
 }
 
 remove_trio_stubs() {
@@ -81,9 +82,6 @@ check)
     ;;
 run)
     python=$(sh requirements/python.sh)
-    if [ -n "${PREFER_OPTIMISED:-}" ] && [ -z "${PYTHON:-}" ]; then
-        python=$(prefer_optimised "$python")
-    fi
     echo "setup: this takes a few minutes, and about 500 MB in $VENV"
     echo "setup: installing $(grep -c '==' requirements/requirements.lock) locked packages" \
         "for $("$python" --version)"
@@ -102,6 +100,7 @@ together)
     shift
     echo "setup: installing the packages of the optional parts ($(echo "$*" | sed 's/ /, /g'))"
     for name; do
+        check_wheels "$name"
         shift
         set -- "$@" -r "requirements/requirements-$name.lock"
     done
@@ -110,13 +109,12 @@ together)
     compile_packages
     ;;
 market)
+    check_wheels market
     echo "setup: the extra solver"
     install_locked -r requirements/requirements-market.lock
     ;;
 fuzz)
-    "$VENV"/bin/python -c 'import sys; sys.exit(sys.version_info >= (3, 14))' ||
-        fail "the fuzzer atheris has no wheel for Python 3.14. Fuzz with 3.11 to 3.13: \
-make clean fuzz PYTHON=/path/to/python3.13"
+    check_wheels fuzz
     install_locked -r requirements/requirements-fuzz.lock
     ;;
 browser | docs | mcp | a2a | otel | dask | scripts | native | meaning | functions | agents | examples)

@@ -20,7 +20,7 @@ export UV_CUSTOM_COMPILE_COMMAND="make lock"
 compile() { # NAME OPTIONS...: NAME.in -> NAME.lock
     name=$1
     shift
-    "$work/venv/bin/uv" pip compile --quiet --no-config --universal --python-version 3.11 \
+    "$work/venv/bin/uv" pip compile --quiet --no-config --universal --python-version "$(cat ../.python-version)" \
         --generate-hashes --no-emit-index-url --no-emit-find-links "$@" \
         "$name.in" -o "$name.lock"
     echo "$name.lock: $(grep -c '^[a-z]' "$name.lock") packages"
@@ -47,9 +47,5 @@ compile requirements-agents "$@"
 compile requirements-meaning "$@"
 compile installers "$@"
 
-# pipx refuses an environment that lacks any package which libp2p declares, and pip takes no source
-# folder beside hashes. So pipx gets the locked versions without hashes, and the unused packages too.
-sed 's/^\([a-z0-9-]*\)==0 ; python_version < "3"$/\1 ; python_version < "3.14"/' overrides.in \
-    >"$work/overrides.in"
-"$work/venv/bin/uv" pip compile --quiet --no-config --universal --python-version 3.11 --no-annotate \
-    --override "$work/overrides.in" --constraint requirements.lock "$@" requirements.in -o pipx.txt
+# pip takes no source folder beside hashes, so pipx gets the locked versions without them.
+sed -n 's/^\([a-z].*\) \\$/\1/p' requirements.lock >pipx.txt

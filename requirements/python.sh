@@ -7,8 +7,8 @@
 # folder to download into.
 set -eu
 
-DOWNLOADED_VERSION=3.13
-REMEDY="Install Python 3.11 to 3.14 with venv, and name it: export PYTHON=/path/to/python3"
+DOWNLOADED_VERSION=3.14
+REMEDY="Install Python 3.14 with venv, and name it: export PYTHON=/path/to/python3"
 pins=$(dirname "$0")/uv.sha256
 downloads=${PYTHON_DOWNLOADS:-$PWD/.python}
 
@@ -20,14 +20,16 @@ fail() {
 # Prints why the interpreter is unfit, or nothing if it is fit.
 find_defect() {
     "$1" -I -c '
-import sys
+import os, sys
 
 def find_defect():
     version = sys.version.split()[0]
-    if not (3, 11) <= sys.version_info < (3, 15):
+    if not (3, 14) <= sys.version_info < (3, 16):
         return "is version " + version
     if sys.version_info[3] != "final":
         return "is the pre-release " + version
+    if sys.version_info >= (3, 15) and (sys.platform, os.uname().machine) != ("linux", "x86_64"):
+        return "is version %s, for which fastecdsa has no wheel on this machine" % version
     try:
         import ctypes, ensurepip, lzma, sqlite3, ssl, venv
     except ImportError as error:
@@ -100,8 +102,8 @@ if [ -n "${PYTHON:-}" ]; then
     exit_with_first_fit "$PYTHON"
     fail "no suitable $PYTHON found: it $(find_defect "$PYTHON")"
 fi
-exit_with_first_fit python3 python3.11 python3.12 python3.13 python3.14
-exit_with_first_fit "$downloads"/cpython-*/bin/python$DOWNLOADED_VERSION
+# 3.14 comes first, since all extras have wheels for it.
+exit_with_first_fit python3.14 "$downloads"/cpython-*/bin/python$DOWNLOADED_VERSION python3 python3.15
 if [ "${UV_PYTHON_DOWNLOADS:-}" = never ]; then
     fail "python3 $(find_defect python3), and UV_PYTHON_DOWNLOADS forbids a download"
 fi

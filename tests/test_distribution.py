@@ -17,7 +17,7 @@ ROOT = Path(__file__).resolve().parent.parent
 PROJECT = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]
 WITHOUT_LIBRARIES = """
 import sys
-sys.modules.update(coincurve=None, miniupnpc=None, trio_asyncio=None)
+sys.modules.update(coincurve=None, miniupnpc=None)
 import node.main
 from libp2p.peer.envelope import pub_key_from_protobuf
 from libp2p.peer.pb.crypto_pb2 import KeyType, PublicKey
@@ -25,14 +25,6 @@ try:
     pub_key_from_protobuf(PublicKey(Type=KeyType.Secp256k1, Data=bytes(33)))
 except ValueError as error:
     print(error)
-"""
-IN_A_LOOP = """
-import trio, trio_asyncio
-from node.ledger.ledger import Ledger
-async def main():
-    async with trio_asyncio.open_loop(), Ledger.open("ledger", bytes(32)) as ledger:
-        print(await ledger.read_committees())
-trio.run(main)
 """
 OUT_OF_FILES = """
 import resource, trio
@@ -53,14 +45,8 @@ def _run(code, folder):
     return done.stdout.strip()
 
 
-def test_a_node_loads_without_the_libraries_that_python_3_14_lacks(tmp_path):
+def test_a_node_loads_without_the_libraries_that_have_no_wheels(tmp_path):
     assert "Secp256k1PublicKey needs the package coincurve" in _run(WITHOUT_LIBRARIES, tmp_path)
-
-
-if sys.version_info < (3, 14):  # trio-asyncio does not run on later ones
-
-    def test_a_ledger_still_opens_inside_the_loop_of_trio_asyncio(tmp_path):
-        assert _run(IN_A_LOOP, tmp_path) == "[]"
 
 
 def test_a_ledger_closes_when_no_file_can_be_opened(tmp_path):
@@ -70,7 +56,6 @@ def test_a_ledger_closes_when_no_file_can_be_opened(tmp_path):
 def test_doctor_expects_the_libraries_of_this_python():
     pins = doctor.read_pins()
     assert {name: metadata.version(name) for name in pins} == pins
-    assert ("coincurve" in pins) == (sys.version_info < (3, 14))
     assert "libp2p" in pins
 
 

@@ -18,7 +18,8 @@ from tests.features.native.pythons import publish
 
 ROOT = Path(__file__).parents[1]
 TOOLS = "sh dirname uname grep mkdir mktemp rm sha256sum tar gzip readlink id basename"
-OLD = "sys.version_info = (3, 10, 12, 'final'); sys.version = '3.10.12'"
+OLD = "sys.version_info = (3, 13, 5, 'final'); sys.version = '3.13.5'"
+NEW = "sys.version_info = (3, 15, 1, 'final')"
 
 
 class Machine:
@@ -36,7 +37,7 @@ class Machine:
         self.top = folder / ".local/share/econode"
         self.environment["PYTHON_DOWNLOADS"] = str(self.top / "python")
         script = (ROOT / "requirements/python.sh").read_text()
-        (folder / "python.sh").write_text(script.replace("VERSION=3.13", f"VERSION={PYTHON}"))
+        (folder / "python.sh").write_text(script.replace("VERSION=3.14", f"VERSION={PYTHON}"))
         shutil.copy(ROOT / "requirements/uv.sha256", folder)
 
     def add_program(self, name, text):
@@ -82,13 +83,21 @@ def test_a_fit_python_is_taken(machine):
     assert not machine.top.exists()
 
 
+def test_the_python_that_has_all_extras_is_preferred(machine):
+    machine.add_python("sys.version_info = (3, 14, 8, 'final')")
+    (machine.bin / "python3").rename(machine.bin / "python3.14")
+    machine.add_python(NEW)
+    assert machine.run("python.sh").stdout == f"{machine.bin}/python3.14\n"
+
+
 @pytest.mark.parametrize(
     ("defect", "reason"),
     [
-        (OLD, "is version 3.10.12"),
-        ("sys.version_info = (3, 11, 0, 'candidate')", "is the pre-release"),
+        (OLD, "is version 3.13.5"),
+        ("sys.version_info = (3, 14, 0, 'candidate')", "is the pre-release"),
         ("sys.modules['ensurepip'] = None", "lacks the module ensurepip"),
         ("sqlite3.sqlite_version_info = (3, 34, 1)", "older than 3.37"),
+        (f"{NEW}; sys.platform = 'darwin'", "fastecdsa has no wheel"),
         ("sys.exit(1)", "does not start"),
     ],
 )

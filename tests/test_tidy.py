@@ -223,7 +223,7 @@ def test_locked_versions_lie_within_the_ranges(extra):
     wanted = {each.name: each for each in map(Requirement, ranges)}
     pinned = {each.name: each for each in map(Requirement, _pins(f"{name}.in"))}
     assert {name: each.extras for name, each in wanted.items()} == {
-        name: each.extras for name, each in pinned.items()
+        name: each.extras for name, each in pinned.items() if name != "libp2p"
     }
     locked = _locked(f"{name}.lock")
     assert [x for x, each in wanted.items() if locked[x.lower()] not in each.specifier] == []

@@ -686,7 +686,7 @@ def _tell(as_json: bool) -> Callable[[str], None]:
     return lambda text: hint(f"... {text}", as_json)
 
 
-def _show(report: "Report", as_json: bool) -> None:
+def _show(report: Report, as_json: bool) -> None:
     from devnet.bench.report import render
 
     show(report, as_json, lambda: render(report))

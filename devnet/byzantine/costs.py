@@ -60,7 +60,7 @@ class Purse:
     """Burned credits, by the bucket (such as "bonded") that they came from."""
     fees: int = 0
 
-    def __add__(self, other: "Purse") -> "Purse":
+    def __add__(self, other: Purse) -> Purse:
         return Purse(self.earned + other.earned, self.burned + other.burned, self.fees + other.fees)
 
 

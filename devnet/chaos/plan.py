@@ -57,7 +57,7 @@ class Fault(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=Tru
     ahead_s: Annotated[float, msgspec.Meta(ge=-SECONDS_MAX, le=SECONDS_MAX)] = 3_600.0
     file: Literal["ledger", "votes"] = "ledger"
 
-    def get_next(self) -> "Fault | None":
+    def get_next(self) -> Fault | None:
         """The next repetition of this fault, or None."""
         if self.every_s is None or self.at_s + self.every_s >= self.until_s:
             return None

@@ -79,7 +79,7 @@ def _run(options: list[str]) -> tuple[str, bool]:
         served = report["served"]
         tasks = report["settled"]
         task_s = report["phases"]["total"]["p50_ms"] / 1_000
-    except (json.JSONDecodeError, KeyError):
+    except json.JSONDecodeError, KeyError:
         return f"FAILED   {done.stderr.strip()}", False
     line = f"{wait:>10.1f} s {served:>6.1%} {tasks:>6} {task_s:>7.1f} s {took}"
     if done.returncode == 0:

@@ -131,13 +131,13 @@ class Wires:
                     else:
                         _repeat(lost, now_s + 3 * delay_s + NOTICED_S, weather, rng)
                     await put.send(chunk)
-            except (trio.BrokenResourceError, trio.ClosedResourceError):
+            except trio.BrokenResourceError, trio.ClosedResourceError:
                 pass
             put.close()
 
     async def _deliver(
         self,
-        take: "trio.MemoryReceiveChannel[_Chunk]",
+        take: trio.MemoryReceiveChannel[_Chunk],
         sink: trio.SocketStream,
         way: Way,
         scope: trio.CancelScope,
@@ -151,7 +151,7 @@ class Wires:
                 if weather.bytes_per_s:
                     await trio.sleep(len(chunk.data) / weather.bytes_per_s)
                 await sink.send_all(chunk.data)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             pass
         scope.cancel()
 

@@ -102,7 +102,7 @@ def draw(seed: int, *parts: bytes) -> float:
 class _Told:
     """A bidding strategy (`protocols.agents.strategies`) that asks the population for its price."""
 
-    def __init__(self, population: "Population", key: bytes) -> None:
+    def __init__(self, population: Population, key: bytes) -> None:
         self._population = population
         self._key = key
 

@@ -61,7 +61,7 @@ def run(
     hashes: list[str] = []
     with open_progress("seeds", seeds, json) as advance:
 
-        def on_done(result: "SeedResult") -> None:
+        def on_done(result: SeedResult) -> None:
             hashes.append(result.trace_hash)
             advance(result)
 
@@ -211,7 +211,7 @@ app.command("actors")(actors)
 app.command("groups")(groups)
 
 
-def _render_run(report: "RunReport") -> list[str]:
+def _render_run(report: RunReport) -> list[str]:
     lines = render_pairs(
         [
             ("seeds", f"{report.seeds} from {report.first_seed}, {report.nodes} members"),
@@ -237,7 +237,7 @@ def _render_run(report: "RunReport") -> list[str]:
     return lines
 
 
-def _render_twins(report: "TwinsReport") -> list[str]:
+def _render_twins(report: TwinsReport) -> list[str]:
     lines = render_pairs(
         [
             ("scenarios", report.scenarios),
@@ -255,7 +255,7 @@ def _render_twins(report: "TwinsReport") -> list[str]:
     return lines
 
 
-def _render_defects(report: "DefectReport") -> list[str]:
+def _render_defects(report: DefectReport) -> list[str]:
     rows = [
         (found.name, found.nodes, found.first_seed, found.violation or found.equivalent_because)
         for found in report.defects
@@ -264,11 +264,11 @@ def _render_defects(report: "DefectReport") -> list[str]:
     return [*table, "", f"{report.found} found, {report.missed} missed"]
 
 
-def _render_plan(plan: "Plan") -> list[str]:
+def _render_plan(plan: Plan) -> list[str]:
     return [f"{plan.n} members, {plan.link}", *map(str, (*plan.byzantine, *plan.faults)), ""]
 
 
-def _render_seed(result: "SeedResult") -> list[str]:
+def _render_seed(result: SeedResult) -> list[str]:
     pairs = [
         ("trace hash", result.trace_hash),
         ("simulated", f"{result.sim_ms / 1000:.0f} s"),

@@ -38,7 +38,7 @@ class Client:
     """A client that repeatedly pays a random member a few credits, at the pace that the plan
     sets."""
 
-    def __init__(self, world: "World", id_: int, key: PrivateKey) -> None:
+    def __init__(self, world: World, id_: int, key: PrivateKey) -> None:
         self.world = world
         self.id = id_
         self.public = key.public
@@ -101,7 +101,7 @@ class Client:
 class TaskClient(Client):
     """A client that opens a task now and then; the members bid for it, run it and check it."""
 
-    def __init__(self, world: "World", id_: int, key: PrivateKey) -> None:
+    def __init__(self, world: World, id_: int, key: PrivateKey) -> None:
         super().__init__(world, id_, key)
         self.pause_ms = TASK_PAUSE_MS
         self.at_once = 1

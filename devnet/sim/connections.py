@@ -18,10 +18,10 @@ class Connections:
     """Notifies both ends of each connection. Starts and ends of processes are reported only if the
     plan's `tells_links` is set."""
 
-    def __init__(self, world: "World") -> None:
+    def __init__(self, world: World) -> None:
         self._world = world
 
-    def on_process(self, member: "Member", is_up: bool) -> None:
+    def on_process(self, member: Member, is_up: bool) -> None:
         """Tell the other members that the process of `member` has started (`is_up`) or ended."""
         if self._world.plan.tells_links:
             self._tell_later([(member, other) for other in self._world.members], is_up)
@@ -34,13 +34,13 @@ class Connections:
         ends = [(a, b) for a in members for b in members if (a.index, b.index) == pair]
         self._tell_later(ends, is_up)
 
-    def _tell_later(self, ends: list[tuple["Member", "Member"]], is_up: bool) -> None:
+    def _tell_later(self, ends: list[tuple[Member, Member]], is_up: bool) -> None:
         world = self._world
         for one, other in ends:
             if one is not other:
                 world.at(world.now_ms + NOTICE_MS, self._tell, one, other, is_up)
 
-    def _tell(self, one: "Member", other: "Member", is_up: bool) -> None:
+    def _tell(self, one: Member, other: Member, is_up: bool) -> None:
         """Notify both members. A new connection is reported only if both processes still run."""
         if is_up and not (one.is_up and other.is_up):
             return

@@ -88,7 +88,7 @@ class _Machine:
     """The CPU time that the node still needs for protocol work. Tasks run only in the rest of a
     tick.
     """
-    runs: "deque[bytes]" = field(default_factory=deque)
+    runs: deque[bytes] = field(default_factory=deque)
     ran_ms: float = 0.0
     is_done: dict[bytes, bool] = field(default_factory=dict)
     """Whether each run has ended, by task; only for runs that were begun and not yet reported."""

@@ -67,7 +67,7 @@ CLOCK_MARGIN_MS = 2
 class Judge:
     """Observes what every member does. `violations` holds the first violation, if there is one."""
 
-    def __init__(self, world: "World", liars: set[bytes]) -> None:
+    def __init__(self, world: World, liars: set[bytes]) -> None:
         self.world = world
         self.liars = liars
         self.violations: list[Violation] = []
@@ -97,7 +97,7 @@ class Judge:
 
     # --- what members do ----------------------------------------------------------------------
 
-    def on_started(self, member: "Member") -> None:
+    def on_started(self, member: Member) -> None:
         self._reached[member.id] = member.core.executed
         if self._books is None:
             genesis = member.chain.genesis_entry
@@ -109,7 +109,7 @@ class Judge:
             state = member.chain.state
             self._aftermath = Aftermath(self.world.committee, state, member.public)
 
-    def on_sent(self, member: "Member", message: Hop) -> None:
+    def on_sent(self, member: Member, message: Hop) -> None:
         """Check each statement that an honest member sends. It may sign only one digest for each
         slot (kind, epoch, view and position; S4), and all honest members must prepare the same
         digest for a view and position (S2).
@@ -141,7 +141,7 @@ class Judge:
                     detail = f"(epoch, view, position) {slot.place}"
                     self._report("S2 one prepared digest per view and position", member, detail)
 
-    def on_persisted(self, member: "Member", rows: list[Persist]) -> None:
+    def on_persisted(self, member: Member, rows: list[Persist]) -> None:
         """Check the rows that an honest member writes to its vote log. Checkpoints must agree (S5);
         checkpoints, views and epochs need a quorum; no vote is for a view that the member has
         left."""
@@ -160,7 +160,7 @@ class Judge:
                 detail = f"{row.kind} {row.view}, {row.seq} after leaving for a later view"
                 self._report("S4 no vote in a view that was left", member, detail)
 
-    def on_executed(self, member: "Member", executed: Executed) -> None:
+    def on_executed(self, member: Member, executed: Executed) -> None:
         """Check a batch that an honest member executes. It must come in order (S7), equal the other
         members' batch (S1), have q votes (S3), repeat no operation (S6), and conserve credits.
         """
@@ -188,7 +188,7 @@ class Judge:
             self._check_bounds(member)
             self._note_view(member)
 
-    def on_transferred(self, member: "Member", transferred: Transferred) -> None:
+    def on_transferred(self, member: Member, transferred: Transferred) -> None:
         """Check a fetched state that a member loads: q members must have certified it, and others
         must have reached the same state by executing."""
         if not member.is_honest:
@@ -209,7 +209,7 @@ class Judge:
             self._report("S7 nothing is lost", member, detail)
         self._reached[member.id] = transferred.position
 
-    def on_certified(self, member: "Member", certified: Certified) -> None:
+    def on_certified(self, member: Member, certified: Certified) -> None:
         """Check that a certificate holds q signatures over the true log head at its position."""
         if not member.is_honest:
             return
@@ -222,7 +222,7 @@ class Judge:
             detail = f"a false certificate of position {certified.position}"
             self._report("S3 executed means q votes", member, detail)
 
-    def on_blamed(self, member: "Member", fault: Fault) -> None:
+    def on_blamed(self, member: Member, fault: Fault) -> None:
         """Check that no honest member blames another, unless frames were damaged in transit."""
         accused = fault.peer
         counts = self.world.links.counts
@@ -230,11 +230,11 @@ class Judge:
             name = self._name(accused)
             self._report("C5 nobody honest is blamed", member, f"{name}: {fault.reason}")
 
-    def on_undecodable(self, member: "Member", peer: bytes, frame: bytes, reason: str) -> None:
+    def on_undecodable(self, member: Member, peer: bytes, frame: bytes, reason: str) -> None:
         if not self.world.links.counts["corrupt"] and self._is_honest_member(peer):
             self._report("C5 nobody honest is blamed", member, f"{self._name(peer)}: {reason}")
 
-    def on_evidence(self, member: "Member", evidence: Equivocation) -> None:
+    def on_evidence(self, member: Member, evidence: Equivocation) -> None:
         """Check a member's evidence of equivocation: it must be two different statements of one
         Byzantine member for the same slot. If so, let the owner of the member that found it submit
         an accusation.
@@ -251,7 +251,7 @@ class Judge:
             return
         self.world.owners.on_evidence(member, evidence)
 
-    def on_failure(self, member: "Member", error: Exception) -> None:
+    def on_failure(self, member: Member, error: Exception) -> None:
         if member.is_honest:
             self._report("a core never fails", member, describe_error(error))
 
@@ -261,7 +261,7 @@ class Judge:
 
     # --- one batch ----------------------------------------------------------------------------
 
-    def _on_new(self, member: "Member", executed: Executed, head: bytes) -> None:
+    def _on_new(self, member: Member, executed: Executed, head: bytes) -> None:
         """Check all effects of a batch, when the first honest member executes it."""
         if executed.position != len(self.entries):
             detail = f"{executed.position} is executed before {len(self.entries)}"
@@ -298,7 +298,7 @@ class Judge:
             self._report("an epoch follows another", member, problem)
         self.operations = self._books.operations
 
-    def _live(self, member: "Member", executed: Executed) -> None:
+    def _live(self, member: Member, executed: Executed) -> None:
         """Run the batch through the code that a real node runs after consensus (`aftermath.py`)."""
         assert self._aftermath is not None
         for problem in self._aftermath.follow(executed, member.chain.state):
@@ -310,7 +310,7 @@ class Judge:
         nonce = decode_operation(statement.payload).nonce
         return Ordered(hashlib.sha256(data).digest(), statement.signer, nonce)
 
-    def _check_proof(self, member: "Member", executed: Executed) -> None:
+    def _check_proof(self, member: Member, executed: Executed) -> None:
         """Check S3: q members of the committee signed COMMITs for exactly this batch,
         in one view.
         """
@@ -338,7 +338,7 @@ class Judge:
             return
         self._promises.on_executed(member, executed.position, *views.pop(), executed.digest)
 
-    def _check_stable(self, member: "Member", row: Persist) -> None:
+    def _check_stable(self, member: Member, row: Persist) -> None:
         certificate = Certificate.decode(row.data, self.world.network, size_max=1 << 20)
         checkpoint = schema.decode(certificate.payload, Checkpoint, size_max=VOTE_BYTES_MAX)
         known = self._stable.setdefault(checkpoint.seq, certificate.payload)
@@ -350,7 +350,7 @@ class Judge:
         ):
             self._report("S5 stable checkpoints agree", member, f"no quorum at {row.seq}")
 
-    def _check_view(self, member: "Member", row: Persist) -> None:
+    def _check_view(self, member: Member, row: Persist) -> None:
         """Check that a view began with the VIEW-CHANGEs of q members, and that q members certified
         the base of each (the position that it claims as executed).
         """
@@ -369,7 +369,7 @@ class Judge:
                 detail = f"view {row.view} on a false base at {change.base}"
                 self._report("S2 a view begins with q VIEW-CHANGEs", member, detail)
 
-    def _check_entered(self, member: "Member", row: Persist) -> None:
+    def _check_entered(self, member: Member, row: Persist) -> None:
         """Check that a member entered an epoch with a valid certificate of the previous epoch's
         end.
         """
@@ -386,7 +386,7 @@ class Judge:
 
     # --- bounds and rest ----------------------------------------------------------------------
 
-    def _check_bounds(self, member: "Member") -> None:
+    def _check_bounds(self, member: Member) -> None:
         """Check that a member's slots, vote log rows and pending operations stay bounded (L4)."""
         core = member.core
         window = core.checkpoints.window
@@ -401,7 +401,7 @@ class Judge:
             detail = f"{slots} slots, {rows} rows, {len(core.pool)} operations"
             self._report("L4 everything is bounded", member, detail)
 
-    def _note_view(self, member: "Member") -> None:
+    def _note_view(self, member: Member) -> None:
         view = (member.core.committee.epoch, member.core.view)
         if self._views.get(member.id, (0, 0)) != view:
             if view > max(self._views.values(), default=(0, 0)):
@@ -478,6 +478,6 @@ class Judge:
         found = self.world.instances.get(key)
         return found[0].name if found else key.hex()[:8]
 
-    def _report(self, invariant: str, member: "Member", detail: str) -> None:
+    def _report(self, invariant: str, member: Member, detail: str) -> None:
         self.violations.append(Violation(invariant, member.name, detail))
         self.world.trace(f"VIOLATION {invariant} ({member.name}): {detail}")

@@ -63,7 +63,7 @@ class Member:
     key."""
 
     def __init__(
-        self, world: "World", id_: int, index: int, key: PrivateKey, name: str, honest: bool
+        self, world: World, id_: int, index: int, key: PrivateKey, name: str, honest: bool
     ) -> None:
         self.world = world
         self.id = id_
@@ -224,7 +224,7 @@ class Member:
         """Carry out a step that results from this node's own call to its core."""
         self.drive(step)
 
-    def _run(self, frames: "tuple[tuple[bytes, bytes], ...]") -> None:
+    def _run(self, frames: tuple[tuple[bytes, bytes], ...]) -> None:
         """Pass the frames to the core, and fire its timer if that is due; then carry out their
         combined step.
         """

@@ -35,7 +35,7 @@ TAKE_PAUSES_MS = (1_000, 5_000, 20_000)
 class Owner(Client):
     """A member's owner: a client that signs operations with the member's key, in order."""
 
-    def __init__(self, world: "World", id_: int, member: "Member") -> None:
+    def __init__(self, world: World, id_: int, member: Member) -> None:
         super().__init__(world, id_, member.key)
         # Send under a client's identity, so that members do not take these messages as a sign that
         # the owner's own process is running.
@@ -84,7 +84,7 @@ class Owner(Client):
 class Owners:
     """The owners of all members that join, leave, vote or accuse in the simulation's plan."""
 
-    def __init__(self, world: "World", first_id: int) -> None:
+    def __init__(self, world: World, first_id: int) -> None:
         self._world = world
         self._accused: set[bytes] = set()
         changed = {change.node for change in world.plan.changes}
@@ -98,7 +98,7 @@ class Owners:
     def list_clients(self) -> list[Owner]:
         return list(self._by_key.values())
 
-    def on_evidence(self, member: "Member", evidence: Equivocation) -> None:
+    def on_evidence(self, member: Member, evidence: Equivocation) -> None:
         """Have the owner of `member` accuse the signer of two contradictory statements, unless that
         signer was accused before."""
         first = evidence.first.data
@@ -116,7 +116,7 @@ class Owners:
             owner.ask(Accuse(first, second))
 
 
-def check_light(member: "Member", now_ms: int) -> str | None:
+def check_light(member: Member, now_ms: int) -> str | None:
     """Check that a light client, using certificates alone, gets from the genesis to the last epoch
     in this member's ledger. Returns the problem, or None."""
     ends: list[light.EpochEnd] = []

@@ -11,7 +11,7 @@ import hashlib
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -25,8 +25,6 @@ from protocols import router
 from protocols.messages import Hop, Propose
 from protocols.messages import Statement as Payload
 from protocols.router import AnyHop
-
-T = TypeVar("T")
 
 _REMEMBERED: tuple[type, ...] = (Payload, Head, Header, Fact, Propose)
 """The structs whose encodings are cached, since several members encode the same values. All are
@@ -134,7 +132,7 @@ def _make_sign(memory: Memory, original: Callable[..., Statement]) -> Callable[.
 def _make_decode(memory: Memory, original: Callable[..., Any]) -> Callable[..., Any]:
     payloads = memory.payloads
 
-    def decode(data: bytes, kind: type[T], *, size_max: int) -> T:
+    def decode[T](data: bytes, kind: type[T], *, size_max: int) -> T:
         value: T | None = payloads[kind].get(data)
         if value is None or len(data) > size_max:
             value = payloads[kind][data] = original(data, kind, size_max=size_max)

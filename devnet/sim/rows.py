@@ -6,7 +6,7 @@ log, or from a snapshot of the state. Both must agree, except in the fields that
 
 import sqlite3
 from collections.abc import Iterable, Iterator
-from typing import Any, TypeVar
+from typing import Any
 
 from crdt import auctions, tasks
 from crdt.auctions import AuctionRow
@@ -14,8 +14,6 @@ from crdt.tasks import TaskRow
 from protocols.economy.auctions.rows import make_auction_row
 from protocols.economy.state import EconomyState
 from protocols.economy.tasks.rows import make_task_row
-
-Row = TypeVar("Row", TaskRow, AuctionRow)
 
 PAST = frozenset({"reason", "grade"})
 """Fields of a task's row that describe earlier rounds (attempts), which the state has forgotten."""
@@ -51,7 +49,7 @@ def compare_rows(
     yield from _compare("auction", sales, map(make_auction_row, state.books.auctions.values()))
 
 
-def _read(
+def _read[Row: (TaskRow, AuctionRow)](
     connection: sqlite3.Connection,
     committee: bytes,
     table: str,
@@ -66,7 +64,9 @@ def _read(
     return (kind(*row[1:]) for row in rows)
 
 
-def _compare(what: str, held: Iterable[Row], of_state: Iterable[Row]) -> Iterator[str]:
+def _compare[Row: (TaskRow, AuctionRow)](
+    what: str, held: Iterable[Row], of_state: Iterable[Row]
+) -> Iterator[str]:
     ledger, others = ({_get_id(row): row for row in rows} for rows in (held, of_state))
     for id_ in sorted(ledger.keys() | others.keys()):
         mine = ledger.get(id_)
@@ -84,7 +84,9 @@ def _get_id(row: TaskRow | AuctionRow) -> bytes:
     return row.task if isinstance(row, TaskRow) else row.auction
 
 
-def _list_differing(mine: Row, theirs: Row) -> Iterator[tuple[str, Any, Any]]:
+def _list_differing[Row: (TaskRow, AuctionRow)](
+    mine: Row, theirs: Row
+) -> Iterator[tuple[str, Any, Any]]:
     untold = (
         _list_untold(mine, theirs)
         if isinstance(mine, TaskRow) and isinstance(theirs, TaskRow)

@@ -151,7 +151,7 @@ class LedCommittee(Committee):
 class _GroupSender(Sender):
     """Lets a process receive only from its group in the current round."""
 
-    def __init__(self, world: "TwinsWorld", member: Member) -> None:
+    def __init__(self, world: TwinsWorld, member: Member) -> None:
         super().__init__(world, member)
         self._groups = world
 

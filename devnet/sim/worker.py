@@ -28,7 +28,7 @@ LIE_SHARE_MAX = 3
 class Worker:
     """Bids for tasks, runs and checks them, and sends inventories, on behalf of one member."""
 
-    def __init__(self, world: "World", member: "Member") -> None:
+    def __init__(self, world: World, member: Member) -> None:
         self._world = world
         self._member = member
         secret = hashlib.sha256(b"sim/secret" + member.key.seed).digest()

@@ -66,7 +66,7 @@ def _say(text: str) -> None:
     print(text, file=sys.stderr, flush=True)
 
 
-def _render(outcome: "Outcome") -> list[str]:
+def _render(outcome: Outcome) -> list[str]:
     lines = list(
         render_pairs(
             [

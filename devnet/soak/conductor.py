@@ -15,7 +15,6 @@ from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -60,7 +59,6 @@ TICK_S = 0.2
 KEPT_POSITIONS = 300
 
 Say = Callable[[str], None]
-T = TypeVar("T")
 
 
 class Outcome(msgspec.Struct, frozen=True, kw_only=True):
@@ -233,7 +231,7 @@ class Conductor:
         self._in_care = None
         self._tick_during(lambda: self._check_ledger(node))
 
-    def _tick_during(self, work: Callable[[], T]) -> T:
+    def _tick_during[T](self, work: Callable[[], T]) -> T:
         """Other nodes are still killed on time while a long command runs."""
         with ThreadPoolExecutor(1) as pool:
             running = pool.submit(work)

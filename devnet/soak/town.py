@@ -10,7 +10,6 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
-from typing import TypeVar
 
 from devnet.bench.jobs.lab import LOOPBACK
 from devnet.founding import Settings, write_home
@@ -67,8 +66,6 @@ SKILLS = (
     ),
 )
 
-T = TypeVar("T")
-
 
 @dataclass(frozen=True, slots=True)
 class Node:
@@ -79,12 +76,12 @@ class Node:
     peer_id: str
     process: NodeProcess
 
-    def ask(self, question: Callable[[NodeClient], T]) -> T:
+    def ask[T](self, question: Callable[[NodeClient], T]) -> T:
         """Make one request to the node. Raises Problem, for example `not-running`."""
         with client.connect(self.home) as asked:
             return question(asked)
 
-    def wait(self, question: Callable[[NodeClient], T], what: str) -> T:
+    def wait[T](self, question: Callable[[NodeClient], T], what: str) -> T:
         """Repeat the request until the answer is true, whatever happens to the node meanwhile.
         Raises Problem `not-in-time`. Only for requests that may be repeated."""
         deadline = time.monotonic() + ANSWER_S_MAX

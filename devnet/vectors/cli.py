@@ -44,7 +44,7 @@ def verify(folder: FolderArgument = None, json: JsonOption = False) -> None:
     raise typer.Exit(1 if report.failed else 0)
 
 
-def _render_report(report: "Report") -> Iterable[str]:
+def _render_report(report: Report) -> Iterable[str]:
     yield from (
         f"{f.id}: expected {f.expected}, got {f.got} ({f.comment})" for f in report.failures
     )
@@ -104,7 +104,7 @@ def explain(
 
 
 def _render_vector(
-    file: "VectorFile", vector: "Vector", flags: dict[str, str], got: str
+    file: VectorFile, vector: Vector, flags: dict[str, str], got: str
 ) -> Iterable[str]:
     from devnet.vectors.verify import expect
 

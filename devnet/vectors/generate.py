@@ -1,7 +1,6 @@
 """Generates all files of test vectors from fixed seeds, so that the bytes are always the same."""
 
 import hashlib
-import inspect
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -67,9 +66,6 @@ def generate() -> dict[str, bytes]:
 def make_schema() -> bytes:
     """JSON Schema (2020-12) of a file of vectors or of a trace."""
     forms, parts = msgspec.json.schema_components([VectorFile, Trace])
-    for part in parts.values():
-        if "description" in part:  # Python dedents docstrings itself from 3.13 on
-            part["description"] = inspect.cleandoc(part["description"])
     draft = "https://json-schema.org/draft/2020-12/schema"
     whole = {"$schema": draft, "anyOf": forms, "$defs": parts}
     return msgspec.json.format(msgspec.json.encode(whole), indent=1) + b"\n"

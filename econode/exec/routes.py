@@ -3,10 +3,10 @@
 from dataclasses import dataclass
 from typing import Generic, TypeVar
 
-from econode.schemas.base import Answer
 from econode.schemas.commands import CheckStanding, CommandBids, JobCover
 from econode.schemas.jobs import JobPage, JobShown
 from econode.schemas.peers import Names, Trusted
+from econode.schemas.sharing import SharingState
 from econode.schemas.starts import StartShown
 from econode.schemas.sweeps import SweepDuties, SweepShown
 
@@ -35,4 +35,4 @@ CHECKS = Endpoint("PUT", "/v1/jobs/{prefix}/checks", CheckStanding)
 BIDS = Endpoint("GET", "/v1/commands/bids", CommandBids)
 NAMES = Endpoint("GET", "/v1/names", Names)
 TRUSTED = Endpoint("GET", "/v1/trusted", Trusted)
-AGREE = Endpoint("PUT", "/v1/sharing", Answer)
+AGREE = Endpoint("PUT", "/v1/sharing", SharingState)

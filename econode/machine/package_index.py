@@ -18,8 +18,8 @@ from econode.plain_text import NotText, decode
 
 PYTHON = "{}.{}".format(*sys.version_info)
 FULL_PYTHON = "{}.{}.{}".format(*sys.version_info)
-PYTHONS = ("3.11", "3.12", "3.13", "3.14")
-"""The minor versions on which Econode runs, and which a seller therefore offers."""
+PYTHONS = ("3.11", "3.12", "3.13", "3.14", "3.15")
+"""The minor versions on which the client runs, and which a seller therefore offers."""
 MACHINE = platforms.MACHINE
 GLIBC_MIN = platforms.GLIBC_MIN
 _UV_GLIBCS = [(2, minor) for minor in range(31, 41)]

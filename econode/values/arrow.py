@@ -232,21 +232,35 @@ def _build_table(is_table: bool, schema: Any, *columns: Any) -> Any:
     return _validate(table_class.from_arrays(list(columns), schema=schema))
 
 
+def _build_field(name: Any, kind: Any, is_nullable: Any, metadata: Any) -> Any:
+    return _arrow().field(
+        expect(name, str), expect(kind, _arrow().DataType), is_nullable, _check_metadata(metadata)
+    )
+
+
+def _build_chunks(array: Any) -> Any:
+    return _arrow().chunked_array([expect(array, _arrow().Array)])
+
+
+def _build_scalar(array: Any) -> Any:
+    return expect(array, _arrow().Array)[0]
+
+
+def _build_column(chunks: Any) -> Any:
+    return import_module("pandas").arrays.ArrowExtensionArray(expect(chunks, _arrow().ChunkedArray))
+
+
 ARROW_KINDS: dict[str, Callable[..., Any]] = {
     "arrow_type": _build_type,
     "arrow_struct": lambda *fields: _arrow().struct(_as_fields(fields)),
-    "arrow_field": lambda name, kind, is_nullable, metadata: _arrow().field(
-        expect(name, str), expect(kind, _arrow().DataType), is_nullable, _check_metadata(metadata)
-    ),
+    "arrow_field": _build_field,
     "arrow_schema": lambda metadata, *fields: _arrow().schema(
         _as_fields(fields), _check_metadata(metadata)
     ),
     "arrow_array": _build_array,
     "arrow_dictionary": _build_dictionary,
-    "arrow_chunks": lambda array: _arrow().chunked_array([expect(array, _arrow().Array)]),
-    "arrow_scalar": lambda array: expect(array, _arrow().Array)[0],
+    "arrow_chunks": _build_chunks,
+    "arrow_scalar": _build_scalar,
     "arrow_table": _build_table,
-    "arrow_column": lambda chunks: import_module("pandas").arrays.ArrowExtensionArray(
-        expect(chunks, _arrow().ChunkedArray)
-    ),
+    "arrow_column": _build_column,
 }

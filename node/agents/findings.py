@@ -77,7 +77,7 @@ class _HeartbeatSchedule:
     previous_ms: int
 
     @classmethod
-    def after(cls, state: EconomyState, duty: Duty) -> "_HeartbeatSchedule":
+    def after(cls, state: EconomyState, duty: Duty) -> _HeartbeatSchedule:
         """Schedule the duty's next heartbeat, less the part of the pause that is over already."""
         interval_s = duty.beat_interval_ms / 1000
         pause_s = interval_s / 2

@@ -8,7 +8,6 @@ import logging
 from collections.abc import Awaitable, Callable, Collection
 from functools import partial
 from math import inf
-from typing import TypeVar
 
 import trio
 
@@ -31,8 +30,7 @@ logger = logging.getLogger("econode.agent")
 OUT_OF_TIME = "deadline"
 """The failure of a run that exceeded its lease (the time allowed) or its task's deadline."""
 
-T = TypeVar("T")
-Attempt = Callable[[Duty], Awaitable[tuple[T, bool]]]
+type Attempt[T] = Callable[[Duty], Awaitable[tuple[T, bool]]]
 """Runs a duty once; returns the outcome, and whether a failure is transient."""
 
 
@@ -55,7 +53,7 @@ class Runs:
     def __contains__(self, run: tuple[bytes, int]) -> bool:
         return run in self._scopes
 
-    def start(
+    def start[T](
         self,
         nursery: trio.Nursery,
         duty: Duty,
@@ -79,7 +77,7 @@ class Runs:
             if run not in wanted:
                 scope.cancel()
 
-    async def _run(
+    async def _run[T](
         self,
         scope: trio.CancelScope,
         duty: Duty,
@@ -95,7 +93,7 @@ class Runs:
             del self._scopes[duty.task, duty.round]
         self._wake()
 
-    async def _run_with_retries(
+    async def _run_with_retries[T](
         self, duty: Duty, attempt: Attempt[T], record_outcome: Callable[[Duty, T | Failure], None]
     ) -> None:
         """Run the duty, retrying transient failures, and keep its result or a failure.

@@ -56,5 +56,5 @@ def decode_specifications(value: bytes) -> Mapping[str, str]:
     """Decode a published value into texts by capability id; empty if it is malformed."""
     try:
         return msgspec.json.decode(value, type=dict[str, str])
-    except (msgspec.DecodeError, UnicodeError):
+    except msgspec.DecodeError, UnicodeError:
         return {}

@@ -234,7 +234,7 @@ class Trials:
         others = [key for key in dict.fromkeys(holders) if key != node.key.public]
         try:
             data = await node.blobs.fetch(row.input, row.input_bytes, others)
-        except (BlobUnavailable, StoreFull):
+        except BlobUnavailable, StoreFull:
             return None
         if is_sealed(data):
             return None
@@ -259,7 +259,7 @@ class Trials:
             accepted = await node.blobs.fetch(row.output, row.output_bytes, holders)
             items = decode_items(data, row.items)
             theirs = decode_results(accepted, row.items)
-        except (BlobUnavailable, StoreFull, InvalidPack):
+        except BlobUnavailable, StoreFull, InvalidPack:
             return None
         run_args = (row.task, case.lease_ms, RunContext(row.requester))
         outcome = await node.executor.execute_items(row.capability, items, *run_args)

@@ -1,14 +1,10 @@
 """Decodes the local API's request bodies from JSON into structs, and encodes its responses."""
 
-from typing import TypeVar
-
 import msgspec
 from fastapi import Response
 
 from econode.text.json_text import escape_json_bytes
 from node.problem import Problem
-
-T = TypeVar("T")
 
 
 def answer(value: msgspec.Struct) -> Response:
@@ -22,7 +18,7 @@ def give_bytes(data: bytes) -> Response:
     return Response(data, media_type="application/octet-stream")
 
 
-def parse(data: bytes, kind: type[T]) -> T:
+def parse[T](data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (ValueError, RecursionError) as error:  # ValueError also covers invalid UTF-8

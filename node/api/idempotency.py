@@ -118,7 +118,7 @@ class Idempotent:
     async def _carry_out(
         self,
         scope: Scope,
-        exchange: "_Answer",
+        exchange: _Answer,
         send: Send,
         keyed: KeyedRequest,
         earlier: KeptAnswer | None,

@@ -122,7 +122,7 @@ def _find_formed_proof(document: bytes) -> bytes | None:
     try:
         encoded = msgspec.json.decode(document, type=Proven).proof
         proof = base64.b64decode(encoded, validate=True)
-    except (msgspec.DecodeError, ValueError, RecursionError):
+    except msgspec.DecodeError, ValueError, RecursionError:
         return None
     if is_formed_proof(proof) and _to_base64(proof) == encoded:
         return proof

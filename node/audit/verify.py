@@ -71,7 +71,7 @@ class Part:
     formed.
     """
 
-    report: "Report"
+    report: Report
     name: str
     id: bytes
     batches: int = 0

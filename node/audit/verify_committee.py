@@ -215,9 +215,7 @@ class CommitteeCheck:
             except InvalidBytes as error:
                 self._add_finding("epoch_ends", f"{position}", str(error))
 
-    def _read(
-        self, table: str, columns: str, order: str = "position"
-    ) -> Generator[Row, None, None]:
+    def _read(self, table: str, columns: str, order: str = "position") -> Generator[Row]:
         yield from self._connection.execute(
             f"SELECT {columns} FROM {table} WHERE committee = ? ORDER BY position, {order}",
             (self._committee.id,),

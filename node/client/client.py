@@ -47,7 +47,7 @@ if TYPE_CHECKING:  # only `prove` needs this type
     from econode.formats.subject import Subject
 
 
-def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> "NodeClient":
+def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> NodeClient:
     """Connect to the node that runs on `home`. Raises Problem `not-running` if none does.
 
     `tell` receives notices for the user, which are not part of the responses.
@@ -363,7 +363,7 @@ class NodeClient(HttpClient):
     def submit_operation(self, statement: bytes) -> service.Accepted:
         return self.call(routes.SUBMIT_OPERATION, statement)
 
-    def prove(self, about: "Subject", name: str) -> bytes:
+    def prove(self, about: Subject, name: str) -> bytes:
         """Fetch the certified record `name` with its proof.
 
         Returns the bytes of a `node.audit.proven.Proven`.

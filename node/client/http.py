@@ -12,7 +12,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from copy import copy
 from pathlib import Path
-from typing import Any, Self, TypeVar, cast
+from typing import Any, Self, cast
 
 import msgspec
 
@@ -35,9 +35,6 @@ PATIENCE_S = 1.0
 """How long to keep trying an unreachable node. It is shorter than the public client's default,
 because a user is waiting.
 """
-
-T = TypeVar("T")
-S = TypeVar("S", bound=msgspec.Struct)
 
 
 class HttpClient:
@@ -112,7 +109,7 @@ class HttpClient:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def _stream(
+    def _stream[T](
         self, path: str, params: Mapping[str, Any], kind: type[T], *, queues: bool = True
     ) -> Iterator[T]:
         """Yield the events of one connection until it is lost. Raises Problem if no node runs."""
@@ -122,7 +119,7 @@ class HttpClient:
             for *_, data in iterate(self._caller.read_stream(path, query, queues=queues)):
                 yield decode_json(data, kind)
 
-    def call(self, route: Route[T], body: Any = None, /, **params: Any) -> T:
+    def call[T](self, route: Route[T], body: Any = None, /, **params: Any) -> T:
         """Send one request. `params` fill the `{names}` of the route's path, and the others are its
         query. `body` is sent as JSON, unless it is bytes."""
         path = fill_path(route.path, params)
@@ -132,20 +129,20 @@ class HttpClient:
             return cast(T, self.ask_bytes(path, **params))
         return self.ask(path, route.response, **params)
 
-    def call_pages(
+    def call_pages[S: msgspec.Struct](
         self, route: Route[S], items: str, /, most: int | None = None, **params: Any
     ) -> S:
         """Read a route whose field `items` comes in pages; see `ask_list`."""
         return self.ask_list(fill_path(route.path, params), route.response, items, most, **params)
 
-    def ask(self, path: str, kind: type[T], /, **params: Any) -> T:
+    def ask[T](self, path: str, kind: type[T], /, **params: Any) -> T:
         """Send a GET request, and decode the response as `kind`."""
         return decode(self._send("GET", path, params), kind)
 
     def ask_bytes(self, path: str, /, **params: Any) -> bytes:
         return self._send("GET", path, params).content
 
-    def ask_list(
+    def ask_list[S: msgspec.Struct](
         self, path: str, kind: type[S], items: str, /, most: int | None = None, **params: Any
     ) -> S:
         """Fetch all pages of a list, or only its first `most` items.
@@ -165,7 +162,7 @@ class HttpClient:
                 merged: S = msgspec.structs.replace(page, **{items: collected})
                 return merged
 
-    def change(
+    def change[T](
         self, method: str, path: str, kind: type[T], /, body: Any = None, **params: Any
     ) -> T:
         """Send a request that changes state. `body` is sent as JSON, unless it is bytes."""
@@ -207,7 +204,7 @@ class HttpClient:
         with explain():
             finish(download(self._caller, file, task, write, tell))
 
-    def post_once(self, path: str, kind: type[T], body: Any, key: str) -> T:
+    def post_once[T](self, path: str, kind: type[T], body: Any, key: str) -> T:
         """Like `change` with POST, but under the caller's own idempotency key."""
         sending = self._caller.send("POST", path, content=msgspec.json.encode(body), key=key)
         with explain():
@@ -326,7 +323,7 @@ def quote(prefix: str) -> str:
     return prefix
 
 
-def decode(answer: Answer, kind: type[T]) -> T:
+def decode[T](answer: Answer, kind: type[T]) -> T:
     if kind is bytes:
         return cast(T, answer.content)
     return decode_json(answer.content, kind)

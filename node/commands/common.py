@@ -88,13 +88,13 @@ def make_app(help_text: str, cls: type[Group] = CheckedGroup) -> App:
     )
 
 
-def open_home(flag: Path | None) -> "Home":
+def open_home(flag: Path | None) -> Home:
     from node.home.folder import find_home
 
     return find_home(flag)
 
 
-def open_client(flag: Path | None, committee: str = MAIN) -> "NodeClient":
+def open_client(flag: Path | None, committee: str = MAIN) -> NodeClient:
     """Connect to the running node whose home is `flag`. Raises Problem if it does not run."""
     from node.client.client import connect
 

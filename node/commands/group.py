@@ -81,7 +81,7 @@ class _Conversion:
         self._parameter.get_runtime_param = lambda: self
 
     def coerce(self, value: Any, param: Any, ctx: Any) -> Any:
-        is_list = param.type_descriptor.is_list
+        is_list = param.type_descriptor.is_variadic
         if value is None:
             return () if is_list else None
         if parse := param.type_descriptor.parameter_info.parser:

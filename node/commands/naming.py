@@ -32,7 +32,7 @@ def note_home(arguments: Sequence[str]) -> None:
     _read_display_names.cache_clear()
 
 
-def get_noted_home() -> "Home":
+def get_noted_home() -> Home:
     """The home of the command that is being parsed or run."""
     from node.home.folder import find_home
 

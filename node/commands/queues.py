@@ -57,7 +57,7 @@ def _render_jobs(jobs: Sequence[QueuedJob]) -> list[str]:
 
     def align(cells: Sequence[str], command: str) -> str:
         return "  ".join(
-            [*map(str.ljust, cells, widths), cut_text(command, command_chars)]
+            [*map(str.ljust, cells, widths, strict=False), cut_text(command, command_chars)]
         ).rstrip()
 
     lines = [align(_COLUMNS, "command")]

@@ -52,7 +52,8 @@ class App(typer.Typer):
     """A Typer group that gives its commands' parameters this module's parsers."""
 
     def command(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
-        return _with_parsers(super().command(*args, **({"cls": CheckedVerb} | options)))
+        options.setdefault("cls", CheckedVerb)
+        return _with_parsers(super().command(*args, **options))
 
     def callback(self, *args: Any, **options: Any) -> Callable[[Any], Any]:
         return _with_parsers(super().callback(*args, **options))
@@ -62,8 +63,8 @@ def _with_parsers(register: Callable[[Any], Any]) -> Callable[[Any], Any]:
     """Wrap the decorator `register` so that it first attaches parsers to a command's parameters."""
 
     def decorate(verb: Any) -> Any:
-        # Unwrap the function: from Python 3.14 on, a wrapper evaluates its own copy of the
-        # annotations, which Typer never reads.
+        # Unwrap the function: a wrapper evaluates its own copy of the annotations, which Typer
+        # never reads.
         for annotation in inspect.unwrap(verb).__annotations__.values():
             _set_parser(annotation)
         return register(verb)
@@ -203,7 +204,7 @@ def _check_full_peer_id(text: str) -> str:
     return text
 
 
-def resolve_peer(client: "NodeClient", text: str) -> str:
+def resolve_peer(client: NodeClient, text: str) -> str:
     """Expand a claimed name or a part of a PeerId without asking, for a command that risks nothing.
 
     Raises Problem if several accounts match.

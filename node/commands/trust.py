@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from protocols.light import Anchor
 
 
-def read_trusted(genesis: Path | None, anchor: Path | None, home: Path | None) -> "Anchor":
+def read_trusted(genesis: Path | None, anchor: Path | None, home: Path | None) -> Anchor:
     """Load the file `anchor`; else make an anchor from the file `genesis`, or the home's genesis.
 
     Raises Problem.

@@ -34,6 +34,7 @@ _OPTIONS = (
 )
 _READ_BYTES = 4_096
 _PIDFD_OPEN = 434
+_MFD_CLOEXEC = 1
 
 
 def _make_reachable(program: str, layout: Layout) -> str:
@@ -49,7 +50,9 @@ def _make_reachable(program: str, layout: Layout) -> str:
 
 
 def _make_memory_file(data: bytes, cleanup: ExitStack) -> int:
-    file = cleanup.enter_context(os.fdopen(os.memfd_create("container"), "wb"))
+    # Not `os.memfd_create`, which the Pythons of conda-forge lack.
+    descriptor = call_libc("create a file in memory", "memfd_create", b"container", _MFD_CLOEXEC)
+    file = cleanup.enter_context(os.fdopen(descriptor, "wb"))
     file.write(data)
     file.seek(0)
     return file.fileno()

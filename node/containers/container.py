@@ -55,7 +55,7 @@ _COMMAND_PID = 2
 class Container:
     """A running command. Its limits are enforced, and its proxy answers, only during `wait`."""
 
-    _watched: ClassVar["WeakSet[Container]"] = WeakSet()
+    _watched: ClassVar[WeakSet[Container]] = WeakSet()
 
     def __init__(
         self,

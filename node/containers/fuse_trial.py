@@ -21,6 +21,6 @@ def find_fuse_obstacle(folder: Path) -> str:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, timeout=_TRIAL_SECONDS_MAX
         )
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return "its test of FUSE has not finished"
     return "its system does not let its node mount with FUSE" if done.returncode else ""

@@ -86,7 +86,7 @@ def check(mount: Mount) -> None:
                         pending.append(entry.path)
                     elif _is_socket_or_pipe(entry):
                         raise _make_failure(mount, entry.path, "is a socket or a named pipe")
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             continue  # it was removed meanwhile
         except PermissionError:
             if os.access(folder, os.X_OK):  # a known name in it can still be opened

@@ -80,7 +80,7 @@ class OwnersFiles:
                     folder = self._renew(location, rules, earlier.get(location))
                 except FileNotFoundError:
                     continue
-                except (OSError, Error):  # what cannot be judged is not shown
+                except OSError, Error:  # what cannot be judged is not shown
                     hidden.append(location)
                     continue
                 self._folders[location] = folder

@@ -78,7 +78,7 @@ class Grants(NamedTuple):
     may_use_gpus: bool = False
     """The owner's word. Only its withdrawal ends a run, and not a card's failed test."""
 
-    def covers(self, other: "Grants") -> bool:
+    def covers(self, other: Grants) -> bool:
         has_parts = self.folders >= other.folders and (self.may_use_gpus or not other.gpus)
         has_flags = self.has_network >= other.has_network and self.has_index >= other.has_index
         return has_parts and has_flags

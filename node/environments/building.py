@@ -60,7 +60,7 @@ class PreparedEnvironment(NamedTuple):
     prefixes: tuple[Prefix, ...] = ()
     """Those of `mounts` into which packages are installed."""
 
-    def add_tools(self, tools: "PreparedEnvironment") -> "PreparedEnvironment":
+    def add_tools(self, tools: PreparedEnvironment) -> PreparedEnvironment:
         """Put the programs of `tools` between this environment's and the system's."""
         variables = tools.variables | self.variables
         if "PATH" in tools.variables:
@@ -70,7 +70,7 @@ class PreparedEnvironment(NamedTuple):
         mounts = [*self.mounts, *tools.mounts]
         return PreparedEnvironment(mounts, variables, self.prefixes + tools.prefixes)
 
-    def move_into(self, system: System) -> "PreparedEnvironment":
+    def move_into(self, system: System) -> PreparedEnvironment:
         """Use the PATH of a buyer's system, whose folders of programs need no aliases."""
         search_path = os.fsdecode(system.search_path) or SYSTEM_PATH
         path = self.variables.get("PATH", SYSTEM_PATH).replace(SYSTEM_PATH, search_path)
@@ -88,7 +88,7 @@ class _Request(NamedTuple):
     stack: AsyncExitStack
     with_credentials: bool
 
-    def leave_out(self, names: set[str]) -> "_Request":
+    def leave_out(self, names: set[str]) -> _Request:
         if not (self.lock and names):
             return self
         remaining = tuple(package for package in self.lock.packages if package.name not in names)

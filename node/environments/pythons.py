@@ -62,7 +62,7 @@ class Pythons:
     async def _download(self, version: str) -> list[Interpreter]:
         try:
             await python_downloads.download(self._folder, version, self._quota)
-        except (RunFailed, Error, OSError, Unmeasurable):
+        except RunFailed, Error, OSError, Unmeasurable:
             return []  # `find` reports it
         return await trio.to_thread.run_sync(
             python_downloads.find_downloaded, self._folder, version

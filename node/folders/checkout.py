@@ -172,7 +172,7 @@ class Checkout:
         """Like `prepare`, but a failure leaves no folder."""
         try:
             self.prepare(wanted, read)
-        except (OSError, Problem):
+        except OSError, Problem:
             self.discard()
             raise
 

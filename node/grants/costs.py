@@ -81,7 +81,7 @@ class CellShare(NamedTuple):
         return msgspec.msgpack.encode(self)
 
     @classmethod
-    def decode(cls, subject: bytes) -> "CellShare":
+    def decode(cls, subject: bytes) -> CellShare:
         return cls(*msgspec.msgpack.decode(subject))
 
 

@@ -88,7 +88,7 @@ def is_http_url(text: str) -> bool:
         parts = urlsplit(text)
         httpx.URL(text)
         return parts.scheme in ("http", "https") and bool(parts.hostname) and parts.port != 0
-    except (ValueError, httpx.InvalidURL):
+    except ValueError, httpx.InvalidURL:
         return False
 
 

@@ -28,7 +28,7 @@ GIVEN_PARTS = 3
 """By default an invitation carries at most 1/GIVEN_PARTS of the inviter's free credits."""
 
 
-def has_pool_defaults(genesis: "Genesis") -> bool:
+def has_pool_defaults(genesis: Genesis) -> bool:
     """Whether the POOL_ amounts apply. Networks that earlier releases made have a smaller supply,
     and their owners have not agreed to a return flow."""
     former = genesis.get_predecessor()
@@ -36,7 +36,7 @@ def has_pool_defaults(genesis: "Genesis") -> bool:
     return genesis.is_made_by_up() and supply >= POOL_FREE
 
 
-def choose_return_ppm(genesis: "Genesis") -> int:
+def choose_return_ppm(genesis: Genesis) -> int:
     """The daily share of the return flow, unless the owner has set one."""
     return POOL_RETURN_PPM if has_pool_defaults(genesis) else 0
 
@@ -46,7 +46,7 @@ def limit_invitation(usual: int, free: int) -> int:
     return max(1, min(usual, free // GIVEN_PARTS))
 
 
-def choose_credits(genesis: "Genesis") -> int:
+def choose_credits(genesis: Genesis) -> int:
     """An invitation's usual gift: POOL_INVITED in a new network of `econode up`, and elsewhere the
     minimum bond that a seller needs, plus credits to spend.
 

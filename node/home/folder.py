@@ -66,7 +66,7 @@ class NodeInfo(msgspec.Struct, frozen=True, kw_only=True):
         return make_url(self.api_address, self.api_port)
 
 
-def find_home(flag: Path | None, environment: Mapping[str, str] | None = None) -> "Home":
+def find_home(flag: Path | None, environment: Mapping[str, str] | None = None) -> Home:
     """The home that a flag, ECONODE_HOME or the default (~/.econode) names."""
     environment = os.environ if environment is None else environment
     path = flag or Path(environment.get(HOME_VARIABLE) or "~/.econode")
@@ -223,14 +223,14 @@ class Home:
 
     # --- the key
 
-    def write_key(self, key: "keys.PrivateKey", passphrase: str | None) -> None:
+    def write_key(self, key: keys.PrivateKey, passphrase: str | None) -> None:
         from identity import keys
 
         write_atomic(
             self.key_path, keys.dump_private_key(key, passphrase).encode(), mode=PRIVATE_MODE
         )
 
-    def load_key(self, ask: Callable[[], str | None] = ask_passphrase) -> "keys.PrivateKey":
+    def load_key(self, ask: Callable[[], str | None] = ask_passphrase) -> keys.PrivateKey:
         """Load the private key. `ask` is called for the pass phrase if the file is encrypted."""
         from identity import keys
 
@@ -313,7 +313,7 @@ class Home:
 
     # --- genesis
 
-    def load_genesis(self) -> "Genesis":
+    def load_genesis(self) -> Genesis:
         if self.switch_path.exists():
             raise Problem(
                 "switch-unfinished",
@@ -332,7 +332,7 @@ class Home:
             )
         return read_genesis(self.genesis_path)
 
-    def write_genesis(self, genesis: "Genesis") -> None:
+    def write_genesis(self, genesis: Genesis) -> None:
         from protocols.genesis import dump_genesis
 
         write_atomic(self.genesis_path, dump_genesis(genesis).encode())
@@ -365,7 +365,7 @@ class Home:
         """The API's port when the node last ran; 0 where that is not known."""
         try:
             text = read_text(self.port_path, SMALL_FILE_BYTES_MAX).strip()
-        except (OSError, Problem):
+        except OSError, Problem:
             return 0
         if text.isascii() and text.isdigit() and int(text) <= _PORT_MAX:
             return int(text)
@@ -381,7 +381,7 @@ class Home:
         """
         try:
             return msgspec.json.decode(self.info_path.read_bytes(), type=NodeInfo)
-        except (FileNotFoundError, ValueError, RecursionError):  # also invalid UTF-8
+        except FileNotFoundError, ValueError, RecursionError:  # also invalid UTF-8
             return None
 
     def find_dashboard(self) -> str | None:
@@ -395,7 +395,7 @@ class Home:
         return f"{info.api_url}/#token={self.load_token()}"
 
 
-def read_genesis(path: Path) -> "Genesis":
+def read_genesis(path: Path) -> Genesis:
     """The genesis in any file. Raises Problem naming the file and the field at fault."""
     from protocols.genesis import GENESIS_BYTES_MAX
 
@@ -411,7 +411,7 @@ def read_genesis(path: Path) -> "Genesis":
     return read_genesis_text(text, str(path))
 
 
-def read_genesis_text(text: str, where: str) -> "Genesis":
+def read_genesis_text(text: str, where: str) -> Genesis:
     """The genesis in a text that came from `where`. Raises Problem."""
     from protocols.genesis import InvalidGenesis, parse_genesis
 
@@ -426,7 +426,7 @@ def read_genesis_text(text: str, where: str) -> "Genesis":
         ) from None
 
 
-def check_member_addresses(genesis: "Genesis", where: Path) -> None:
+def check_member_addresses(genesis: Genesis, where: Path) -> None:
     """Raise Problem if a member's address is invalid. Call it for a genesis not yet in use."""
     from node.home.addresses import read_address
 
@@ -448,7 +448,7 @@ def check_member_addresses(genesis: "Genesis", where: Path) -> None:
             ) from None
 
 
-def check_network(genesis: "Genesis", recorded: bytes, path: Path) -> None:
+def check_network(genesis: Genesis, recorded: bytes, path: Path) -> None:
     """Refuse a genesis other than the one that `path` (ledger or votes) was made with."""
     network = genesis.compute_network_id()
     if recorded != network:

@@ -67,7 +67,7 @@ def read_names(home: Path, file: str = FILE) -> dict[str, str]:
                 raise ValueError(f"expected a PeerId and a name, got {peer[:64]!a}: {name!a:.64}")
         if file == FILE and len(set(map(fold_name, names.values()))) < len(names):
             raise ValueError("two accounts have one name")
-    except (FileNotFoundError, NotADirectoryError):
+    except FileNotFoundError, NotADirectoryError:
         return {}
     except (OSError, ValueError, RecursionError) as error:
         detail = f"cannot read the names: {error}"

@@ -121,7 +121,7 @@ async def collect_ends(ledger: LedgerReader, committee: bytes, last: int) -> lis
 
 async def _prove_ends(
     ledger: LedgerReader, committee: bytes, after: int, last: int
-) -> AsyncGenerator[EpochEnd, None]:
+) -> AsyncGenerator[EpochEnd]:
     """Yield an epoch end for each certified `epoch_began` fact that is stored after position
     `after` and up to `last`.
     """

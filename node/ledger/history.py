@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from crdt.auctions import AuctionRow
 from crdt.facts import DeliveryEnded, Fact, KeyGiven, decode_fact, load_own_fact
@@ -14,9 +14,6 @@ from identity.schema import U63_MAX
 from node.ledger.file import open_readonly
 from node.ledger.reader import LedgerReader
 from node.pages import parse_place
-
-Row = TypeVar("Row", TaskRow, AuctionRow)
-F = TypeVar("F", bound=Fact)
 
 TASK_FACTS_MAX = 64
 ID_DIGITS = 64
@@ -29,7 +26,7 @@ _TABLE_LAYOUTS: dict[type[TaskRow] | type[AuctionRow], tuple[str, str, str, str]
 
 
 @dataclass(frozen=True, slots=True)
-class Newest(Generic[Row]):
+class Newest[Row: (TaskRow, AuctionRow)]:
     """A page of tasks or auctions, the most recently opened first.
 
     `next` is the next page's cursor, None at the end. `counts` has the number of rows in each
@@ -43,7 +40,7 @@ class Newest(Generic[Row]):
     """The cost of each task or auction that has ended, by id."""
 
 
-def read_newest(
+def read_newest[Row: (TaskRow, AuctionRow)](
     path: Path,
     committee: bytes,
     kind: type[Row],
@@ -130,7 +127,7 @@ def read_checked_tasks(
     return [TaskRow(*row[1:]) for row in rows]
 
 
-async def read_task_facts(
+async def read_task_facts[F: Fact](
     ledger: LedgerReader, committee: bytes, task: bytes, kind: type[F]
 ) -> list[tuple[int, F]]:
     """A task's newest facts of one kind, newest first, each with its agreed time."""
@@ -208,7 +205,9 @@ def read_paid(
     return {**paid, **income}
 
 
-def find_ids(path: Path, committee: bytes, kind: type[Row], prefix: str, limit: int) -> list[bytes]:
+def find_ids[Row: (TaskRow, AuctionRow)](
+    path: Path, committee: bytes, kind: type[Row], prefix: str, limit: int
+) -> list[bytes]:
     """At most `limit` ids of rows of `kind` that begin with these hex digits."""
     table, key, _, _ = _TABLE_LAYOUTS[kind]
     bounds: list[bytes] = [bytes.fromhex(prefix.ljust(ID_DIGITS, digit)) for digit in "0f"]

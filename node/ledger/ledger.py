@@ -181,7 +181,7 @@ class Ledger(LedgerReader):
     @asynccontextmanager
     async def open(
         path: Path | str, network: bytes, *, retention_ms: int = 0
-    ) -> "AsyncIterator[Ledger]":
+    ) -> AsyncIterator[Ledger]:
         """Open or create the ledger of `network` at `path`, under trio.
 
         With `retention_ms` it also keeps older snapshots, up to which `node/audit/prune.py` can

@@ -6,7 +6,6 @@ transaction as their facts, and `ledger verify` computes them again and compares
 
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Mapping
-from typing import Generic, TypeVar
 
 from crdt import auctions, tasks
 from crdt.accounts import list_accounts as list_accounts
@@ -33,10 +32,7 @@ def compute_deltas(facts: Iterable[Fact]) -> dict[Balance, int]:
     return dict(deltas)
 
 
-Row = TypeVar("Row", TaskRow, AuctionRow)
-
-
-class Projection(Generic[Row]):
+class Projection[Row: (TaskRow, AuctionRow)]:
     """The open tasks or auctions of a committee, and the rows changed since `take_changed`.
 
     `get_id` names what a fact is about, `fold` gives the row after a fact. Rows in one of the

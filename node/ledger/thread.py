@@ -9,13 +9,10 @@ import asyncio
 import sqlite3
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager, suppress
-from typing import Any, Concatenate, ParamSpec, TypeVar
+from typing import Any, Concatenate
 
 import aiosqlite
 import trio
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 @contextmanager
@@ -27,10 +24,9 @@ def _open_asyncio() -> Iterator[Callable[..., Awaitable[Any]]]:
     must also close when the process has none left.
     """
     one_at_a_time = trio.CapacityLimiter(1)
-    # Not `new_event_loop`: trio-asyncio replaces it, where a program has imported that.
-    with closing(asyncio.SelectorEventLoop()) as loop:
+    with closing(asyncio.new_event_loop()) as loop:
 
-        async def run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+        async def run[T](function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
             return await trio.to_thread.run_sync(
                 lambda: loop.run_until_complete(function(*arguments)), limiter=one_at_a_time
             )
@@ -38,7 +34,7 @@ def _open_asyncio() -> Iterator[Callable[..., Awaitable[Any]]]:
         yield run
 
 
-async def run_in_thread(
+async def run_in_thread[**P, T](
     connection: aiosqlite.Connection,
     work: Callable[Concatenate[sqlite3.Connection, P], T],
     *arguments: P.args,

@@ -58,7 +58,7 @@ class Troubles:
         )
 
     @asynccontextmanager
-    async def open_supervised_nursery(self) -> AsyncIterator["SupervisedNursery"]:
+    async def open_supervised_nursery(self) -> AsyncIterator[SupervisedNursery]:
         """A nursery for the parts of a node."""
         async with trio.open_nursery() as nursery:
             yield SupervisedNursery(nursery, self)

@@ -81,7 +81,7 @@ class Views:
             return self._next_position - 1, self._document.snapshot()
 
     @contextmanager
-    def watch(self) -> "Iterator[ViewWatch]":
+    def watch(self) -> Iterator[ViewWatch]:
         """Updates of the document, until the end of the block."""
         watch = ViewWatch(self)
         if not self._watches:
@@ -99,7 +99,7 @@ class Views:
         """Wake the watchers, because the ledger or a peer's log may have changed."""
         self._changed.set()
 
-    async def wait_updates(self, watch: "ViewWatch") -> int:
+    async def wait_updates(self, watch: ViewWatch) -> int:
         """Update the document until `watch` has updates; returns the position they lead to."""
         while True:
             if self._changed.is_set():

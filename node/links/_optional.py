@@ -1,4 +1,4 @@
-"""Lets libp2p load without coincurve or miniupnpc, as on Python 3.14, and without a name server.
+"""Lets libp2p load without coincurve or miniupnpc, and without a name server.
 
 libp2p needs them whenever it is loaded, for secp256k1 keys, UPnP and bootstrap peers. A node uses
 none of these. Each module of libp2p that would fail is replaced by one whose classes refuse all

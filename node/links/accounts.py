@@ -7,7 +7,6 @@ account without one.
 
 import logging
 from collections.abc import Callable
-from typing import Generic, TypeVar
 
 import trio
 
@@ -22,15 +21,13 @@ SPARES_SHARE = 0.1
 """The limit on all accounts' additional connections, as a share of the limit on accounts."""
 _WARNING_SECONDS = 60.0
 
-C = TypeVar("C")
-
 
 def compute_account_limit() -> int:
     """The number of accounts that this process admits, given its limit on open files."""
     return min(ACCOUNTS_MAX, open_files.count_spare())
 
 
-class AccountConnections(Generic[C]):
+class AccountConnections[C]:
     """The inbound connections of accounts, by key and oldest first."""
 
     def __init__(

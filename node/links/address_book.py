@@ -53,7 +53,7 @@ def is_usable(address: str) -> bool:
         return (
             read_address(direct) == direct and not is_wildcard(direct) and not has_port_zero(direct)
         )
-    except (Unclear, ValueError):
+    except Unclear, ValueError:
         return False
 
 

@@ -20,7 +20,7 @@ REST_ROUND_TRIPS = 3
 class Backlog:
     """The long frames of one stream that are not known to have arrived."""
 
-    def __init__(self, connection: "BoundedYamux") -> None:
+    def __init__(self, connection: BoundedYamux) -> None:
         self._connection = connection
         self._has_long_frames = False
         self._pinged_at: float | None = None

@@ -8,7 +8,7 @@ Protocol: the libp2p specification of circuit relay v2.
 """
 
 import re
-from typing import Any, TypeVar
+from typing import Any
 
 from google.protobuf.message import Message
 from libp2p.io.abc import ReadWriteCloser
@@ -23,8 +23,6 @@ HOP_PROTOCOL = "/libp2p/circuit/relay/0.2.0/hop"
 STOP_PROTOCOL = "/libp2p/circuit/relay/0.2.0/stop"
 MESSAGE_BYTES_MAX = 4096
 _CIRCUIT = re.compile(r"(/.+)/p2p/([^/]+)/p2p-circuit")
-
-Kind = TypeVar("Kind", bound=Message)
 
 
 def is_circuit(address: str) -> bool:
@@ -63,7 +61,7 @@ async def send_message(stream: Any, message: Message) -> None:
     await stream.write(encode_varint_prefixed(message.SerializeToString()))
 
 
-async def receive_message(stream: Any, kind: type[Kind]) -> Kind:
+async def receive_message[Kind: Message](stream: Any, kind: type[Kind]) -> Kind:
     """Read one message. Raises DecodeError, BaseLibp2pError, and what ended the stream."""
     message = kind()
     message.ParseFromString(await read_varint_prefixed_bytes_limited(stream, MESSAGE_BYTES_MAX))

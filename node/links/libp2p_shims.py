@@ -202,7 +202,7 @@ def consume_signed_record_once(_msg: Any, _host: Any, _peer_id: Any) -> bool:
 
 
 _make_own_record = env_to_send_in_RPC
-_own_records: "weakref.WeakKeyDictionary[Any, tuple[int, bytes]]" = weakref.WeakKeyDictionary()
+_own_records: weakref.WeakKeyDictionary[Any, tuple[int, bytes]] = weakref.WeakKeyDictionary()
 
 
 def _get_cached_own_record(host: Any) -> tuple[bytes, bool]:

@@ -25,7 +25,7 @@ def read_delivery_rate(tcp: trio.socket.SocketType) -> int:
     try:
         info = tcp.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _DELIVERY_RATE.size)
         return int(_DELIVERY_RATE.unpack(info)[0])
-    except (OSError, struct.error):
+    except OSError, struct.error:
         return 0
 
 

@@ -40,9 +40,9 @@ Take = Callable[[bytes], int]
 class BoundedStream(YamuxStream):
     """One stream. `read` and `write` serve one task each; both end when the connection does."""
 
-    conn: "BoundedYamux"
+    conn: BoundedYamux
 
-    def __init__(self, stream_id: int, conn: "BoundedYamux", is_initiator: bool) -> None:
+    def __init__(self, stream_id: int, conn: BoundedYamux, is_initiator: bool) -> None:
         super().__init__(stream_id, conn, is_initiator)
         self.buffer = bytearray()
         self._uncredited = 0

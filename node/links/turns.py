@@ -9,7 +9,7 @@ import math
 from collections import deque
 from collections.abc import Callable
 from dataclasses import dataclass, field
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 import trio
 
@@ -29,8 +29,6 @@ PAUSE_SECONDS_MIN = 0.0001
 ROOM_SECONDS = 0.25
 """The longest time before a producer that waits for queue space tries again."""
 
-T = TypeVar("T")
-
 
 def fits(size: int, own: int, free: int) -> bool:
     """Whether a peer that already occupies `own` units of a queue may add `size` more, when `free`
@@ -42,14 +40,14 @@ def fits(size: int, own: int, free: int) -> bool:
 
 
 @dataclass(slots=True)
-class _PeerQueue(Generic[T]):
+class _PeerQueue[T]:
     """One peer's items with their sizes, oldest first."""
 
     items: deque[tuple[T, int]] = field(default_factory=deque)
     bytes: int = 0
 
 
-class _Lane(Generic[T]):
+class _Lane[T]:
     """The queued items of one group of peers: the members, or all others."""
 
     def __init__(self, count_max: int, bytes_max: int) -> None:
@@ -99,7 +97,7 @@ class _Lane(Generic[T]):
         put_newest(self._used_seconds, peer, used_seconds, KNOWN_MAX)
 
 
-class Turns(Generic[T]):
+class Turns[T]:
     """Items of peers in a fair order. One task receives them, and says with `charge` what each
     cost."""
 

@@ -14,6 +14,7 @@ has no socket of its own, and always takes the library's way; so does a WebSocke
 import os
 import socket
 import struct
+import sys
 import time
 from contextlib import suppress
 from typing import Any, Protocol
@@ -38,6 +39,8 @@ _UNSENT_BYTES = 64 * 1024
 """The limit on unsent bytes in the kernel. Without it, an urgent message could wait behind seconds
 of queued data on a slow line."""
 _WRITE_AGAIN_SECONDS = 0.5
+_TCP_NOTSENT_LOWAT = 0x201 if sys.platform == "darwin" else 25
+"""The Pythons of conda-forge lack this name in `socket`."""
 _LENGTH_BYTES = 2
 _NONCE = struct.Struct("<4xQ")
 """The nonce of ChaCha20-Poly1305 in Noise: the number of the message."""
@@ -123,7 +126,7 @@ class DirectWire:
         tcp = find_tcp(secured)
         self._socket: trio.socket.SocketType = tcp.stream.socket
         with suppress(OSError):  # the connection has ended already, or the kernel lacks the option
-            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
+            self._socket.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_BYTES)
         self._is_cubic_postponed = postpone_cubic(self._socket)
         self._framing = tcp.framing if isinstance(tcp, WebSocketStream) else None
         noise = secured.conn.noise_state.noise_protocol

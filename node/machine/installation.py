@@ -28,7 +28,7 @@ EXTRAS = {
     "meaning": [
         "numpy>=2,<3",
         "safetensors>=0.8,<1",
-        "tokenizers>=0.23,<1",
+        "tokenizers>=1,<2",
         "huggingface-hub>=2.8,<3",
     ],
 }
@@ -87,7 +87,7 @@ def _describe_installer() -> str:
 
 
 def _check_libp2p() -> None:
-    """Raise Problem if libp2p is missing: on Python 3.14 only the lock file installs it."""
+    """Raise Problem if libp2p is missing: only the lock file installs it."""
     if find_spec("libp2p") is None:
         detail = "the Python module libp2p is not installed"
         raise Problem("not-installed", detail, remedy=describe_install())

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 INTERRUPTED = 130  # the shell's exit code for Ctrl-C: 128 + SIGINT
 
 
-def end_at_once(*_: object) -> "NoReturn":
+def end_at_once(*_: object) -> NoReturn:
     """A signal handler that exits at once. Use it only while no work could be lost."""
     os._exit(INTERRUPTED)
 

@@ -1,7 +1,6 @@
 """Reads and writes the node's small JSON files as structs, with errors that name a remedy."""
 
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 
@@ -10,10 +9,8 @@ from node.machine.disk_words import explain
 from node.machine.files import PRIVATE_MODE, read_bounded
 from node.problem import Problem
 
-S = TypeVar("S", bound=msgspec.Struct)
 
-
-def read_json(path: Path, kind: type[S], size_max: int, loss: str) -> S | None:
+def read_json[S: msgspec.Struct](path: Path, kind: type[S], size_max: int, loss: str) -> S | None:
     """Decode a JSON file as `kind`; None if the file is missing. Raises Problem for a damaged
     file, with `loss` telling the owner what deleting the file would cost."""
     try:

@@ -95,7 +95,7 @@ def _find_source_flaw(source: Path, version: tuple[int, int], name: str) -> str 
         tree = ast.parse(source.read_bytes())
     except SyntaxError as error:
         return f"{source}, line {error.lineno}: {error.msg}"
-    except (OSError, ValueError, RecursionError):  # a run will show any error
+    except OSError, ValueError, RecursionError:  # a run will show any error
         return None
     names = set(_list_names(tree))
     if name in names or names & _DYNAMIC_DEFINERS:

@@ -37,8 +37,8 @@ from node.text.shell import quote
 Level = Literal["ok", "warn", "fail"]
 DISK_FAIL_BYTES = 256 << 20
 DISK_WARN_BYTES = 1 << 30
-PYTHON_MIN = (3, 11)
-PYTHON_MAX = (3, 14)
+PYTHON_MIN = (3, 14)
+PYTHON_MAX = (3, 15)
 LOCK = find_shared("requirements/requirements.lock")
 _DEFAULT_REMEDY = "see the message; `econode debug dump FILE` writes a support bundle"
 _GROUP_AND_OTHER_BITS = stat.S_IRWXG | stat.S_IRWXO

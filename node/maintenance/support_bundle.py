@@ -178,7 +178,7 @@ def _find_config_secrets(path: Path) -> set[str]:
     try:
         tables = tomllib.loads(text).get("capability", [])
         targets = [item.get(name) for item in tables for name in _TARGET_KEYS]
-    except (tomllib.TOMLDecodeError, AttributeError, TypeError):
+    except tomllib.TOMLDecodeError, AttributeError, TypeError:
         # Treat every quoted string as an argument of one command.
         _, _, capabilities = text.partition("[[capability]]")
         targets = [["", *_QUOTED.findall(capabilities)]]

@@ -17,7 +17,7 @@ PROTOCOLS = ("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", "OTEL_EXPORTER_OTLP_PROTOCOL"
 PROTOCOL = "http/protobuf"
 
 
-def open_sender(peer_id: str) -> "SpanSender | None":
+def open_sender(peer_id: str) -> SpanSender | None:
     """The span sender; None if tracing is off or cannot be set up.
 
     A failure is logged, and never keeps the node from starting.

@@ -55,7 +55,7 @@ class RunTracer:
     """Holds the callback through which this node reports each task that it runs, so that the run
     appears in the task's trace."""
 
-    tell_run: "TellRun"
+    tell_run: TellRun
 
 
 def make_root_id(task: bytes) -> bytes:

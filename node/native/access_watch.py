@@ -79,7 +79,7 @@ class AccessWatch:
             failing = self._find_failures(thread, WATCHED[call], arguments)
         except PermissionError:
             failing = [(BLIND, "")]
-        except (OSError, OverflowError):  # a bad address or descriptor, or the caller has ended
+        except OSError, OverflowError:  # a bad address or descriptor, or the caller has ended
             failing = []
         if failing and is_waiting():
             for kind, path in failing:

@@ -66,7 +66,7 @@ def list_sources() -> list[Source]:
     """All places in which the owner's uv seeks wheels, the default index last. Raises Error."""
     try:
         return _list_sources()
-    except (AttributeError, KeyError, TypeError):
+    except AttributeError, KeyError, TypeError:
         detail = "an index in uv.toml has no URL, or a value of the wrong type"
         raise Error("invalid-config", detail, remedy="see `uv pip list`") from None
 

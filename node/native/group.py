@@ -71,7 +71,7 @@ def _find_group(pid: int) -> int | None:
     """The process group of `pid`; None if there is no such process."""
     try:
         return os.getpgid(pid)
-    except (ProcessLookupError, PermissionError):
+    except ProcessLookupError, PermissionError:
         return None
 
 

@@ -7,6 +7,7 @@ import json
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from contextlib import ExitStack
 from pathlib import Path
@@ -70,6 +71,7 @@ def make_command(
 def _list_python_folders(executable: str) -> list[Path]:
     """The folders of a Python, of the installation that it links to, and of Econode's code."""
     prefixes = [program.parent.parent for program in (Path(executable), Path(executable).resolve())]
+    prefixes.append(Path(sys.base_prefix))  # it may be a link, which Python does not resolve
     parts = ("bin", "lib", "lib64", "ssl", "pyvenv.cfg")
     folders = [prefix / part for prefix in prefixes for part in parts]
     return [*folders, Path(econode.__file__).parent, Path(child.__file__).parent]

@@ -144,7 +144,7 @@ def parse_names(data: bytes) -> list[str]:
         names = data.decode().split("\0") if data else []
         for name in names:
             check_name(name.rpartition("/")[2])
-    except (UnicodeError, InvalidFileList):
+    except UnicodeError, InvalidFileList:
         raise _make_protocol_error() from None
     if len(names) > FILES_MAX:
         raise _make_protocol_error()

@@ -168,7 +168,7 @@ class Workspace:
         try:
             if not self.is_tidy():
                 await trio.to_thread.run_sync(clear)
-        except (OSError, Overflow, RunFailed):
+        except OSError, Overflow, RunFailed:
             return False
         return True
 

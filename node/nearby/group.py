@@ -43,7 +43,7 @@ class Group:
             raise
         self._socket = trio.socket.from_stdlib_socket(raw_socket)
 
-    def __enter__(self) -> "Group":
+    def __enter__(self) -> Group:
         return self
 
     def __exit__(self, *_: object) -> None:

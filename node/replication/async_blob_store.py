@@ -2,7 +2,6 @@
 
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import TypeVar
 
 import trio
 
@@ -12,8 +11,6 @@ from node.replication.blob_store import BlobStore, Writer, finish_all
 SMALL_BYTES = 16 * 1024
 TOGETHER_MAX = 16
 """The most blobs that share one round of syncs. Each is an open file meanwhile."""
-
-T = TypeVar("T")
 
 
 class AsyncBlobStore:
@@ -60,7 +57,7 @@ class AsyncBlobStore:
     async def expire(self, now_s: float, retention_s: float) -> int:
         return await trio.to_thread.run_sync(self.store.expire, now_s, retention_s)
 
-    async def _run_syncing(self, size: int, work: Callable[[], T]) -> T:
+    async def _run_syncing[T](self, size: int, work: Callable[[], T]) -> T:
         """Run `work`, which calls fsync: inline only if the data is small and syncs are fast."""
         if not self.store.sync_time.is_quick():
             return await trio.to_thread.run_sync(work)
@@ -68,7 +65,7 @@ class AsyncBlobStore:
         return await _offload_if_large(size, work)
 
 
-async def _offload_if_large(size: int, work: Callable[[], T]) -> T:
+async def _offload_if_large[T](size: int, work: Callable[[], T]) -> T:
     """Run `work` in a thread, unless the data is so small that a thread would cost more."""
     if size <= SMALL_BYTES:
         return work()

@@ -79,7 +79,7 @@ class Writer:
     As a context manager it aborts unless finished. One thread at a time.
     """
 
-    def __init__(self, store: "BlobStore", digest: bytes, size: int, path: Path) -> None:
+    def __init__(self, store: BlobStore, digest: bytes, size: int, path: Path) -> None:
         self._store = store
         self._path = path
         self._chunks: dict[int, int] = {}  # offset -> length

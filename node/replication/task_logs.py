@@ -166,7 +166,7 @@ class TaskLogs:
             return pending.answer.obstacle or open_report(
                 self._key, question, pending.answer.sealed
             )
-        except (InvalidSeal, InvalidBytes):
+        except InvalidSeal, InvalidBytes:
             return None
 
     async def _find_obstacle(self, peer: bytes) -> Obstacle | None:

@@ -1,7 +1,7 @@
 """Defines `Route`, which declares one route of the local API, and the types of its fields."""
 
 from dataclasses import KW_ONLY, dataclass
-from typing import Generic, Literal, TypeVar
+from typing import Literal
 
 from node.schemas.answer import CHANGES
 
@@ -50,11 +50,10 @@ Light = Literal["own", "market", "refused"]
 `own`: it responds from its own account and tasks. `market`: it first fetches the sellers' offers
 from the committee's members. `refused`: it rejects the request, which would need the whole log.
 """
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
-class Route(Generic[T]):
+class Route[T]:
     """The declaration of one route.
 
     The check of access rights, the limit on the body, the commands' handling of lost responses and

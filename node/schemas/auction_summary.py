@@ -35,7 +35,7 @@ class AuctionSummary(Answer, frozen=True):
     paid: int | None = None
 
 
-def describe_summary(row: "AuctionRow") -> AuctionSummary:
+def describe_summary(row: AuctionRow) -> AuctionSummary:
     # The row holds the winners' 32-byte public keys, concatenated.
     keys = [row.winners[i : i + 32] for i in range(0, len(row.winners), 32)]
     return AuctionSummary(

@@ -12,6 +12,7 @@ import msgspec
 from econode.client.blobs import BATCH_INPUTS_MAX
 from econode.formats.pack_format import PACK_ITEMS_MAX
 from econode.schemas.peers import Trusted as Trusted
+from econode.schemas.sharing import SharingState as SharingState
 from identity.schema import U63_MAX, Positive
 from node.schemas.answer import Answer, FactDocument, RunId
 from node.schemas.committees import Committee as Committee
@@ -23,7 +24,6 @@ from node.schemas.facts import describe_fact as describe_fact
 from node.schemas.log import LogEntry as LogEntry
 from node.schemas.log import LogPage as LogPage
 from node.schemas.log import choose_gaps as choose_gaps
-from node.schemas.sharing import SharingState as SharingState
 from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore, TaskState
 from node.schemas.task_options import TaskAnswer as TaskAnswer
 from node.schemas.views import Reputation as Reputation

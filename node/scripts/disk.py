@@ -70,15 +70,15 @@ class Folder(_Entry):
     number: int
     path: str
     """The path from the root, with a slash after each name."""
-    entries: "dict[str, File | Folder]" = field(default_factory=dict)
+    entries: dict[str, File | Folder] = field(default_factory=dict)
 
-    def get(self, name: str) -> "File | Folder":
+    def get(self, name: str) -> File | Folder:
         """The entry called `name`, or this folder if `name` is empty. Raises Denied."""
         if name and name not in self.entries:
             raise Denied(Errno.NOENT)
         return self.entries[name] if name else self
 
-    def walk(self) -> "Iterator[tuple[str, File | Folder]]":
+    def walk(self) -> Iterator[tuple[str, File | Folder]]:
         """Everything below this folder, with its path from the root."""
         folders = [self]
         while folders:

@@ -6,7 +6,7 @@ its lease, the time that the seller may take.
 
 import json
 from collections.abc import Mapping
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -37,7 +37,6 @@ class ModuleRequest(Request, kw_only=True):
     fuel: int = wasm.RATE.included
 
 
-R = TypeVar("R", bound=Request)
 NO_REQUEST = "the input is no request as the specification has it"
 FUELLED: dict[str, tuple[type[Request], Rate]] = {
     python.TARGET: (ScriptRequest, python.RATE),
@@ -46,7 +45,7 @@ FUELLED: dict[str, tuple[type[Request], Rate]] = {
 """The request type and fuel rate of each fuel-metered capability, by its target."""
 
 
-def read_request(data: bytes, kind: type[R]) -> R | None:
+def read_request[R: Request](data: bytes, kind: type[R]) -> R | None:
     """Parse a task's input; None if it is invalid.
 
     The parser's error message is dropped: its wording differs between versions of the parser, and a
@@ -54,7 +53,7 @@ def read_request(data: bytes, kind: type[R]) -> R | None:
     """
     try:
         return msgspec.json.decode(data, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
 
 

@@ -86,16 +86,14 @@ def can_run_scripts() -> bool:
     return os.access(find_cache(), os.W_OK)
 
 
-def prepare_scripts(config: "Config") -> None:
+def prepare_scripts(config: Config) -> None:
     """Prepare the capabilities `python` and `wasm`, if `config` offers them. Raises Problem."""
     for target, (_, prepare) in _PREPARATIONS.items():
         if any(capability.target == target for capability in config.capability):
             prepare()
 
 
-def prepare_capabilities(
-    config: "Config", extra: Mapping[str, _Preparation] | None = None
-) -> "Config":
+def prepare_capabilities(config: Config, extra: Mapping[str, _Preparation] | None = None) -> Config:
     """Like `prepare_scripts`, but return `config` without the capabilities that fail to prepare.
 
     Each failure is logged, and the node continues without offering that capability. `extra` has the

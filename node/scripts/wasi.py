@@ -10,7 +10,6 @@ are unsigned, and `at` and `out` are addresses in the module's memory.
 import struct
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import TypeVar
 
 from node.scripts.disk import (
     BEGIN_NS,
@@ -46,10 +45,9 @@ TIME_NOW = 2
 FILE_TYPES = {Folder: 3, File: 4, Device: 4}
 SIGNATURES: dict[str, str] = {}
 """The parameters of each system call, one letter each: `i` is a 32-bit and `I` a 64-bit number."""
-F = TypeVar("F", bound=Callable[..., None])
 
 
-def call(parameters: str) -> Callable[[F], F]:
+def call[F: Callable[..., None]](parameters: str) -> Callable[[F], F]:
     def register(method: F) -> F:
         SIGNATURES[method.__name__] = parameters
         return method

@@ -9,7 +9,7 @@ import itertools
 import struct
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, TypeVar
+from typing import Any
 
 from node.scripts.disk import (
     TICK_NS,
@@ -55,8 +55,6 @@ NO_CHANGE = 0
 NOW = 1
 NS_PER_S = 10**9
 STAT_LAYOUT = "B7x2Q" + "B7xQI4x" * 3
-F = TypeVar("F", bound=Callable[..., Any])
-T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,7 +79,7 @@ CALLS: dict[tuple[str, str], Call] = {}
 """The implemented calls, by interface and function name."""
 
 
-def call(
+def call[F: Callable[..., Any]](
     interface: str, *names: str, returns: str | None = None, error_at: int = 0
 ) -> Callable[[F], F]:
     def register(method: F) -> F:
@@ -91,7 +89,9 @@ def call(
     return register
 
 
-def descriptor_call(*names: str, returns: str = "", error_at: int = 1) -> Callable[[F], F]:
+def descriptor_call[F: Callable[..., Any]](
+    *names: str, returns: str = "", error_at: int = 1
+) -> Callable[[F], F]:
     methods = (f"[method]descriptor.{name}" for name in names)
     return call("wasi:filesystem/types", *methods, returns=returns, error_at=error_at)
 
@@ -454,7 +454,7 @@ class System(Host):
         if isinstance(resource, Descriptor):
             self._descriptor_count -= 1
 
-    def _get_resource(self, handle: int, kind: type[T]) -> T:
+    def _get_resource[T](self, handle: int, kind: type[T]) -> T:
         if not isinstance(resource := self._handles.get(handle), kind):
             raise Denied(Errno.FAULT)
         return resource

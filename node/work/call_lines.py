@@ -93,7 +93,7 @@ class CallLines:
         outcome = None
         try:
             outcome = await line.call(data, bytes_max, emit)
-        except (trio.BrokenResourceError, ValueError):
+        except trio.BrokenResourceError, ValueError:
             raise RunFailed("crashed", "the program ended in the middle of the call") from None
         finally:
             if outcome is None or self._is_closed:

@@ -49,7 +49,7 @@ class RunContext:
     turn: Turn | None = None
     is_owed: bool = False
 
-    def with_untimed_fetch(self, timer: trio.CancelScope) -> "RunContext":
+    def with_untimed_fetch(self, timer: trio.CancelScope) -> RunContext:
         """A copy of this context whose `fetch` pauses `timer`, so that downloads cost no
         run time.
         """

@@ -63,7 +63,7 @@ class _State:
 class Health:
     """The health of one executor's capabilities. `on_change` is called when any changes."""
 
-    def __init__(self, specs: Iterable["CapabilitySpec"], folder: Path) -> None:
+    def __init__(self, specs: Iterable[CapabilitySpec], folder: Path) -> None:
         self._specs = {spec.id: spec for spec in specs}
         self._folder = folder
         self._states = {id_: _State() for id_ in self._specs}
@@ -75,7 +75,7 @@ class Health:
                 if spec.kind != "http":
                     self._log_state(id_)
 
-    def add(self, spec: "CapabilitySpec") -> None:
+    def add(self, spec: CapabilitySpec) -> None:
         """Add a capability, which counts as able to run."""
         self._specs[spec.id] = spec
         self._states[spec.id] = _State()
@@ -109,7 +109,7 @@ class Health:
             if state.obstacle
         )
 
-    def note(self, capability: bytes, failed: "Failed | None") -> None:
+    def note(self, capability: bytes, failed: Failed | None) -> None:
         """Note how a run ended; None if it succeeded."""
         state = self._states.get(capability)
         if state is None:
@@ -158,7 +158,7 @@ class Health:
             state.obstacle = obstacle or ""
             self._report_change(id_)
 
-    def _find_flaw(self, spec: "CapabilitySpec") -> str | None:
+    def _find_flaw(self, spec: CapabilitySpec) -> str | None:
         """Why the capability's program is unusable, or None.
 
         For a Python other than the node's, check the interpreter: the owner may remove it at any

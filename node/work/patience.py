@@ -6,7 +6,6 @@ A duty is an action that a task expects of this node, such as running, judging o
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from math import inf
-from typing import TypeVar
 
 import trio
 
@@ -21,10 +20,8 @@ REPORT_SECONDS = 1.0
 seller less than a missed deadline.
 """
 
-T = TypeVar("T")
 
-
-async def repeat(
+async def repeat[T](
     run: Callable[[], Awaitable[tuple[T, bool]]],
     get_left_s: Callable[[], float],
     tell: Callable[[float, T], None] = lambda began_s, result: None,

@@ -92,7 +92,7 @@ def read_progress_file(folder: Path) -> int:
         return 0
     try:
         percent = float(os.read(descriptor, _PROGRESS_BYTES_MAX))
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return 0
     finally:
         os.close(descriptor)

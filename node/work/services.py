@@ -129,7 +129,7 @@ async def call_hosted_several(
         )
         replies = decode_items(body, _read_number(response_headers, ITEMS_HEADER))
         return [read_reply(reply, bytes_max) for reply in replies[: len(items)]]
-    except (RunFailed, ValueError):
+    except RunFailed, ValueError:
         return []
 
 

@@ -57,7 +57,7 @@ class ActorAddress(msgspec.Struct, frozen=True, array_like=True):
     name: ActorName
     key: ActorKey
 
-    def compute_purpose(self, deployment: "Deployment | None" = None) -> bytes:
+    def compute_purpose(self, deployment: Deployment | None = None) -> bytes:
         """The `purpose` that a prepayment for calls of this actor must name."""
         if deployment is not None and deployment.is_paid_apart is True:
             return compute_id("actor", self.name, self.key, deployment.generation)
@@ -97,7 +97,7 @@ class Deployment(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_field
     def is_active(self) -> bool:
         return self.state in ("new", "running")
 
-    def with_hosts(self, hosts: tuple[bytes, ...]) -> "Deployment":
+    def with_hosts(self, hosts: tuple[bytes, ...]) -> Deployment:
         if set(hosts) == set(self.hosts):
             return self
         former = tuple(host for host in self.all_hosts if host not in hosts)

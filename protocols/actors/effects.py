@@ -109,7 +109,7 @@ def _prepend(topic: str, arguments: bytes) -> bytes:
     try:
         given = msgspec.json.decode(arguments, type=dict[str, msgspec.Raw])
         values = msgspec.json.decode(given.get("arguments", b"[]"), type=list[msgspec.Raw])
-    except (msgspec.DecodeError, UnicodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeError, RecursionError:
         raise NoRoom("it published a message with no list of arguments") from None
     return msgspec.json.encode({**given, "arguments": [topic, *values]})
 

@@ -1,6 +1,6 @@
 """The stored records of actors, and the inputs and outputs of one run of an actor's program."""
 
-from typing import Annotated, Any, Literal, TypeVar
+from typing import Annotated, Any, Literal
 
 import msgspec
 
@@ -11,7 +11,6 @@ from protocols.actors.messages import Method, Outcome, Verb
 ACTOR, LOG, RECEIPT, SPENT, PROGRAM, NEWEST = b"a", b"l", b"r", b"s", b"p", b"n"
 """Records are stored as key-value rows. These first bytes of a key give the kind of record."""
 
-T = TypeVar("T")
 _Date = Annotated[int, msgspec.Meta(ge=0, lt=1 << 47)]
 
 
@@ -155,7 +154,7 @@ class GroupStatus(msgspec.Struct, frozen=True):
 dump = msgspec.msgpack.encode
 
 
-def load(data: bytes, kind: type[T]) -> T:
+def load[T](data: bytes, kind: type[T]) -> T:
     """Decode a stored record of type `kind`. Raises InvalidSchema if it is damaged."""
     try:
         return msgspec.msgpack.decode(data, type=kind)

@@ -23,7 +23,7 @@ def open_deployment(network: bytes, owner: bytes, name: str, value: bytes) -> De
         found = schema.decode(body, Deployment, size_max=len(value))
         for host in found.all_hosts:
             keys.check_public_key(host)
-    except (InvalidBytes, InvalidKey):
+    except InvalidBytes, InvalidKey:
         return None
     is_distinct = len(set(found.all_hosts)) == len(found.all_hosts)
     if is_distinct and (found.owner, found.name) == (owner, name):

@@ -13,7 +13,6 @@ import hmac
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import TypeVar
 
 from msgspec import UNSET
 
@@ -83,8 +82,6 @@ from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
-
-T = TypeVar("T")
 
 PRICES_TRIED_MAX = 10_000
 """The most prices that an agent tries in order to find the bid behind its own commitment, if its
@@ -742,9 +739,9 @@ def _plan_heartbeat(duty: Duty, done: set[Said], findings: Findings) -> Beat | N
     return Beat(duty.task, duty.round, findings.beats[duty.task])
 
 
-def _drop_none(items: Iterable[T | None]) -> list[T]:
+def _drop_none[T](items: Iterable[T | None]) -> list[T]:
     return [item for item in items if item is not None]
 
 
-def _split(items: Sequence[T]) -> Iterator[tuple[T, ...]]:
+def _split[T](items: Sequence[T]) -> Iterator[tuple[T, ...]]:
     return spot.split(items, ITEMS_MAX)

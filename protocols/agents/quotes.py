@@ -75,7 +75,7 @@ class Supply:
     def has_time_prices(self) -> bool:
         return any(seller.cost and seller.cost.second_price for seller in self.sellers)
 
-    def with_flat_prices(self, input_bytes: int, terms: TaskTerms) -> "Supply":
+    def with_flat_prices(self, input_bytes: int, terms: TaskTerms) -> Supply:
         """A copy in which each seller has one flat price: its price for a whole task with these
         terms and inputs of this size.
         """

@@ -11,7 +11,6 @@ it in an "opening", which proves one item. Items that it disputes may be run aga
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import TypeVar
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -35,7 +34,6 @@ from protocols.economy.tasks.packs import summarize_leaves
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM
 
-T = TypeVar("T")
 RunName = tuple[bytes, int, int]
 """Identifies a checker's run: the task, its round, and a step. The step is 0 for the sample, 1 for
 disputed items, and higher for a comparison of the checkers' results.
@@ -236,7 +234,7 @@ def answer_checks(task: Task, own: Sample) -> AcceptWork:
     return AcceptWork(task.id, task.round, PPM, own.refused or UNSET)
 
 
-def split(items: Sequence[T], count_max: int) -> Iterator[tuple[T, ...]]:
+def split[T](items: Sequence[T], count_max: int) -> Iterator[tuple[T, ...]]:
     """The items in parts of at most `count_max`, one part for each operation."""
     for start in range(0, len(items), count_max):
         yield tuple(items[start : start + count_max])

@@ -289,7 +289,7 @@ class TokenMeter(ByteMeter):
         return lines
 
 
-def decode_request(decoder: "msgspec.json.Decoder[Any]", body: bytes) -> Any:
+def decode_request(decoder: msgspec.json.Decoder[Any], body: bytes) -> Any:
     """Decode a request to a model. Raises InvalidSchema if it is invalid or too complex."""
     if body.count(b",") > VALUES_MAX:
         raise InvalidSchema(f"expected at most {VALUES_MAX} commas; send smaller requests")
@@ -338,13 +338,13 @@ def _measure_function_call(choice: Choice) -> int:
         return 0
     try:
         call = msgspec.json.decode(message.function_call, type=_Function)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return 0
     size = sum(len(text.encode()) for text in (call.name, call.arguments) if text)
     return size + FRAME_TOKENS if call.name else size
 
 
-def _decode(decoder: "msgspec.json.Decoder[Any]", data: bytes, brackets_max: int) -> Any:
+def _decode(decoder: msgspec.json.Decoder[Any], data: bytes, brackets_max: int) -> Any:
     if data.count(b"[") + data.count(b"{") > brackets_max:
         raise InvalidSchema(f"expected at most {brackets_max} of the brackets [ and {{, got more")
     try:

@@ -22,11 +22,11 @@ class Rates(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=
     def compute_price(self, inputs: int, outputs: int) -> int:
         return self.per_call + self.per_input * inputs + self.per_output * outputs
 
-    def scale_to_cores(self, cores: int) -> "Rates":
+    def scale_to_cores(self, cores: int) -> Rates:
         """The rates of a call that is paid by time and reserves `cores`; 0 counts as one core."""
         return Rates(self.per_call, self.per_input, min(self.per_output * max(1, cores), RATE_MAX))
 
-    def is_within(self, other: "Rates") -> bool:
+    def is_within(self, other: Rates) -> bool:
         return (
             self.per_call <= other.per_call
             and self.per_input <= other.per_input

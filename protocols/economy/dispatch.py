@@ -1,7 +1,7 @@
 """Routes each ordered operation to the function that executes it on the ledger state (`Books`)."""
 
 from collections.abc import Callable, Sequence
-from typing import Any, TypeVar
+from typing import Any
 
 from protocols.economy import lifecycle
 from protocols.economy.auctions import dispatch as auction_dispatch
@@ -90,8 +90,6 @@ from protocols.economy.tasks import (
     verification,
 )
 from protocols.economy.tasks import votes as task_votes
-
-T = TypeVar("T")
 
 EPOCH_CHANGES = (
     JoinCommittee,
@@ -231,7 +229,7 @@ def _execute_governance(books: Books, ordered: OrderedOperation) -> None:
             clocks.report(books, ordered.signer, body)
 
 
-def _execute_items(
+def _execute_items[T](
     books: Books,
     ordered: OrderedOperation,
     items: Sequence[T],

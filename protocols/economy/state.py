@@ -7,7 +7,6 @@ digest is what a checkpoint certifies. The life of a task is told in docs/spec/p
 """
 
 from collections.abc import Iterator, Sequence
-from typing import TypeVar
 
 from crdt.facts import CommitteeFormed, Fact, OfferedCapability, Rejected
 from crdt.reputation import ReputationView
@@ -61,7 +60,6 @@ from protocols.genesis import Founding, Parameters
 
 __all__ = ["EconomyState", "OrderedOperation"]
 
-T = TypeVar("T")
 
 DETAIL_MAX = 512
 """The most characters in `Rejected.detail`."""
@@ -355,7 +353,7 @@ class EconomyState:
     @classmethod
     def load(
         cls, data: bytes, genesis: Founding, committee: Committee, check_receipt: CheckReceipt
-    ) -> "EconomyState":
+    ) -> EconomyState:
         """The state that `dump` wrote. Raises InvalidCbor or InvalidSchema.
 
         Check the digest of `data` against a certified checkpoint first: the form is checked

@@ -22,13 +22,13 @@ class Net:
         self._output_weights = [0.0] * (HIDDEN_UNITS + inputs + 1)
 
     def predict(self, inputs: Sequence[float]) -> float:
-        return float(sum(map(mul, self._output_weights, self._activate(inputs))))
+        return float(sum(map(mul, self._output_weights, self._activate(inputs), strict=False)))
 
     def learn(self, inputs: Sequence[float], target: float) -> None:
         """Take one gradient step on the pinball loss, where outliers weigh no more than others."""
         activations = self._activate(inputs)
         self._steps = self._steps + 1
-        is_above = sum(map(mul, self._output_weights, activations)) > target
+        is_above = sum(map(mul, self._output_weights, activations, strict=False)) > target
         slope = self._quantile - 1 if is_above else self._quantile
         learning_rate = max(_LEARNING_RATE_MIN, _LEARNING_RATE / sqrt(1 + self._steps / 20))
         step = slope * learning_rate
@@ -48,6 +48,9 @@ class Net:
         """The output layer's inputs: the hidden units' values, the net's inputs, and a bias."""
         with_bias = [*inputs, 1.0]
         return [
-            *(tanh(sum(map(mul, weights, with_bias))) for weights in self._hidden_weights),
+            *(
+                tanh(sum(map(mul, weights, with_bias, strict=False)))
+                for weights in self._hidden_weights
+            ),
             *with_bias,
         ]

@@ -137,7 +137,7 @@ def read_printed(result: bytes) -> tuple[bytes, int, str]:
         answer = json.loads(result)
         errors = read(answer["errors"]).decode(errors="replace").strip()
         return read(answer["output"]), int(answer["exit_code"]), errors.rpartition("\n")[2]
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+    except ValueError, KeyError, TypeError, AttributeError, RecursionError:
         raise GraphError("the result is none of a script") from None
 
 
@@ -161,7 +161,7 @@ def split(value: bytes, each: Each | None, where: str = "") -> tuple[bytes, ...]
         members = json.loads(value)
         if isinstance(members, list):
             return tuple(map(_spell, members))
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         pass  # invalid or too deeply nested JSON; reported below
     raise GraphError("what it takes apart is no JSON list", where, 'each = "line" takes lines')
 

@@ -72,7 +72,7 @@ class _Piece:
     start: int
     end: int
     is_shown: bool
-    block: "_Block"
+    block: _Block
 
 
 @dataclass(slots=True, eq=False)

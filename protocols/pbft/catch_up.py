@@ -297,7 +297,7 @@ class CatchUp:
             step.sends.append(Send(peer, self._make_status(is_stuck=False, now_ms=now_ms)))
         return step
 
-    def follow(self, former: "CatchUp", now_ms: int, step: Step) -> None:
+    def follow(self, former: CatchUp, now_ms: int, step: Step) -> None:
         """In a new epoch, continue with the peer that was ahead in the former one."""
         self.guides = former.guides.difference(self._core.committee.members)
         if former._peer_ahead is None:

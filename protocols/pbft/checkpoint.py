@@ -39,7 +39,7 @@ class Diverged(EconodeError):
 class Checkpoints:
     """The stable checkpoint, the window above it, and the votes towards the next ones."""
 
-    def __init__(self, core: "Core", interval: int, snapshot_checkpoints: int) -> None:
+    def __init__(self, core: Core, interval: int, snapshot_checkpoints: int) -> None:
         self._core = core
         self.interval = interval
         self.snapshot_checkpoints = snapshot_checkpoints

@@ -25,7 +25,7 @@ def find_end(committee: Committee, application: Application) -> int | None:
     return application.get_position() if is_ended else None
 
 
-def note_end(core: "Core", position: int, now_ms: int) -> None:
+def note_end(core: Core, position: int, now_ms: int) -> None:
     """Set `core.end` if the batch at `position`, just executed, ends the epoch.
 
     Later batches are not executed in this epoch, even if committed: no honest member signs a head
@@ -52,7 +52,7 @@ class Entry:
     """The vote log row of the checkpoint whose state this member fetched, if it skipped epochs."""
 
 
-def find_entry(core: "Core", skipped: Entry | None) -> Entry | None:
+def find_entry(core: Core, skipped: Entry | None) -> Entry | None:
     """Return the proof for entering the next epoch, or None if it is too early. The present epoch
     is over once q members have signed its last head, and this node has stored that head durably.
     `skipped` is the proof for a later epoch whose state this node has fetched; it takes precedence.
@@ -66,6 +66,6 @@ def find_entry(core: "Core", skipped: Entry | None) -> Entry | None:
     return Entry(core.application.get_committee(), core.heads.certificate)
 
 
-def is_over(core: "Core") -> bool:
+def is_over(core: Core) -> bool:
     """True once the next epoch may be entered; see `find_entry`."""
     return find_entry(core, None) is not None

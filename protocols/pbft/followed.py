@@ -65,7 +65,7 @@ class EndSeeker:
     def is_done(self, present: Committee) -> bool:
         return self._followed.last.epoch >= present.epoch
 
-    def on_timer(self, core: "Core", now_ms: int, step: Step) -> None:
+    def on_timer(self, core: Core, now_ms: int, step: Step) -> None:
         others = [member for member in core.committee.members if member != core.me]
         if others and now_ms >= self._next_ms:
             self._next_ms = now_ms + SEEK_ENDS_MS

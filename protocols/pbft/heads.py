@@ -22,7 +22,7 @@ class Heads:
     earlier ones that are still missing.
     """
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._tallies: dict[int, Tally] = {}
         self._hashes: dict[int, bytes] = {}

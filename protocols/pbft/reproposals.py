@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 class Reproposals:
     """The announced batches that this primary has not proposed yet."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._pending: dict[int, bytes] = {}
 
@@ -76,7 +76,7 @@ class Reproposals:
             step.sends.append(Send(peer, answer, is_repeat=True))
         return step
 
-    def on_give_body(self, answer: GiveBody, load: "Load", now_ms: int) -> Step:
+    def on_give_body(self, answer: GiveBody, load: Load, now_ms: int) -> Step:
         """Propose a batch that another member sent on request. Raises InvalidBytes."""
         step = Step()
         digest = self._pending.get(answer.seq)

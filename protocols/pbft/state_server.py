@@ -1,7 +1,7 @@
 """Answers peers' requests for state snapshots, with a rate limit for each peer."""
 
 from collections.abc import Mapping
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from protocols.messages import CHUNKS_PER_FETCH_MAX, AskState, FetchState, GiveState
 from protocols.state_tree import StateTree
@@ -14,7 +14,6 @@ CHUNKS_PER_SECOND = 512
 """The most chunks served to one peer in a second: 32 MiB."""
 BURST_CHUNKS = 8 * CHUNKS_PER_FETCH_MAX
 OFFER_PAUSE_MS = 200
-T = TypeVar("T")
 
 PEERS_MAX = 256
 """Peers whose usage is tracked; beyond that, the one served longest ago is forgotten."""
@@ -23,7 +22,7 @@ PEERS_MAX = 256
 class StateServer:
     """Decides which requests for a state or its chunks are served."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._offered_ms: dict[bytes, int] = {}
         self._buckets: dict[bytes, tuple[int, int]] = {}
@@ -61,7 +60,7 @@ class StateServer:
         return True
 
 
-def _put_bounded(by_peer: dict[bytes, T], peer: bytes, value: T) -> None:
+def _put_bounded[T](by_peer: dict[bytes, T], peer: bytes, value: T) -> None:
     by_peer[peer] = value
     if len(by_peer) > PEERS_MAX:
         del by_peer[next(iter(by_peer))]

@@ -99,7 +99,7 @@ class _Source:
 class StateTransfer:
     """Finds, downloads, verifies and loads a certified state for a node that is far behind."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self._sources: dict[bytes, _Source] = {}
         """The sources by peer. Only members and `followers` are sources, which bounds the size."""

@@ -47,7 +47,7 @@ class _Standstill(NamedTuple):
 class Suspicion:
     """The reasons that this member, and the others, have to replace the primary."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self.pace = Pace(core.committee.n)
         self._lost_ms: dict[bytes, int] = {}
@@ -81,7 +81,7 @@ class Suspicion:
         core = self._core
         return self._wants_to_leave(core.committee.get_primary(core.view))
 
-    def follow(self, former: "Suspicion") -> None:
+    def follow(self, former: Suspicion) -> None:
         """Take over the state of the previous epoch, such as the connections that are still
         broken."""
         is_member = self._core.committee.is_member

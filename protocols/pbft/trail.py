@@ -24,7 +24,7 @@ class Passed:
     state: bytes
 
     @classmethod
-    def make(cls, application: Application) -> "Passed":
+    def make(cls, application: Application) -> Passed:
         """The checkpoint at the application's present position."""
         state = application.dump_state()
         head = application.get_head()

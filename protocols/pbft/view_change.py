@@ -76,7 +76,7 @@ class ViewChanger:
     """Tracks one member's current view and whether that view has begun, and performs view
     changes."""
 
-    def __init__(self, core: "Core") -> None:
+    def __init__(self, core: Core) -> None:
         self._core = core
         self.is_active = True
         self.expected: dict[int, bytes] = {}

@@ -72,7 +72,7 @@ class Claim:
     owed_since: float = field(default=inf, init=False)
     due_at: float = field(default=inf, init=False)
     """When those that have passed it are suspended."""
-    passers: "WeakSet[Claim]" = field(default_factory=WeakSet, init=False)
+    passers: WeakSet[Claim] = field(default_factory=WeakSet, init=False)
 
     @property
     def cores(self) -> int:

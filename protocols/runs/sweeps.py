@@ -189,7 +189,7 @@ class SweepRecord(msgspec.Struct, eq=False):
         for array in self.arrays:
             self.assign(array, [index for index in sorted(pinned) if pinned[index] is array])
 
-    def freeze(self) -> "SweepRecord":
+    def freeze(self) -> SweepRecord:
         """A copy that moves and sends nothing. It may be stale when a backup brings it back.
 
         It lacks the endings until all sales have ended, so that it seldom changes.

@@ -30,11 +30,12 @@ NUMBER_DIGITS = 20
 TEXT_STEP = 128
 """Texts are padded to a multiple of this many bytes."""
 _AFTER_UNICODE_14 = re.compile(
-    "([\u0897\U000105c0-\U000105ff\U00010d40-\U00010d8f\U00010efd-\U00010eff\U00011380-\U000113ff"
-    "\U00011f41\U00011f42\U00016100-\U0001613f\U00016d40-\U00016d7f\U0001e08f"
-    "\U0001e4ec-\U0001e4ef\U0001e5ee\U0001e5ef])"
+    "([\u0897\u1acf-\u1add\u1ae0-\u1aeb\U000105c0-\U000105ff\U00010d40-\U00010d8f"
+    "\U00010efa\U00010efb\U00010efd-\U00010eff\U00011380-\U000113ff\U00011f41\U00011f42"
+    "\U00016100-\U0001613f\U00016d40-\U00016d7f\U0001e08f\U0001e4ec-\U0001e4ef\U0001e5ee\U0001e5ef"
+    "\U0001e6e3\U0001e6e6\U0001e6ee\U0001e6ef\U0001e6f5])"
 )
-"""Matches the characters added in Unicode 15 and 16 that NFC normalisation reorders or combines.
+"""Matches the characters added in Unicode 15 to 17 that NFC normalisation reorders or combines.
 Members must agree on a text whichever Python they run, so all of them leave these characters
 unchanged, as Python 3.11 (Unicode 14) does.
 """

@@ -154,7 +154,7 @@ class FakeNode(FakeViews):
     async def fetch_log(self, peer: str | None) -> None:
         """It has all logs."""
 
-    def at(self, committee: str) -> "FakeNode":
+    def at(self, committee: str) -> FakeNode:
         if committee != "main":
             raise not_found("committee", committee, "see `econode committee list`")
         return self
@@ -456,7 +456,7 @@ class FakeNode(FakeViews):
         return len(self._entries) - 1, self._document.snapshot()
 
     @contextmanager
-    def watch_document(self) -> "Iterator[FakeViewsWatch]":
+    def watch_document(self) -> Iterator[FakeViewsWatch]:
         yield FakeViewsWatch(self)
 
     async def wait_position(self, position: int) -> None:

@@ -1,6 +1,5 @@
 """A network in which all that the dashboard shows has happened, and a browser to look at it."""
 
-import asyncio
 import shutil
 import subprocess
 import sys
@@ -59,11 +58,8 @@ def scene(network):
 
 @pytest.fixture(scope="package")
 def browser():
-    """Playwright keeps an event loop running in this thread, so it must end with these tests. It
-    cannot use the loops that asyncio makes once trio-asyncio is imported."""
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(asyncio, "new_event_loop", asyncio.SelectorEventLoop)
-        driver = require_browser().sync_playwright().start()
+    """Playwright keeps an event loop running in this thread, so it must end with these tests."""
+    driver = require_browser().sync_playwright().start()
     try:
         chromium = driver.chromium.launch(executable_path=CHROMIUM, args=QUIET)
         yield chromium

@@ -141,4 +141,4 @@ def test_known_answers(save):
 
 
 def test_the_clients_token(save):
-    assert address._read_token(save("api.token", "abc\n")) == "abc"
+    assert address.read_token_file(save("api.token", "abc\n")) == "abc"

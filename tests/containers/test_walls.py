@@ -53,7 +53,10 @@ EXCESSES = {
         MEMORY,
     ),
     "shm": ("f = open('/dev/shm/a', 'wb')" + FILL, MEMORY),
-    "memfd": ("f = open(os.memfd_create('a'), 'wb')" + FILL, MEMORY),
+    "memfd": (
+        "import ctypes; f = open(ctypes.CDLL(None).memfd_create(b'a', 0), 'wb')" + FILL,
+        MEMORY,
+    ),
     "mapping": ("f = mmap.mmap(-1, 60 << 20)" + FILL, MEMORY),
     "last thread": (
         (
@@ -75,7 +78,7 @@ EXCESSES = {
 def read_state(pid):
     try:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2][0]
-    except (FileNotFoundError, ProcessLookupError):
+    except FileNotFoundError, ProcessLookupError:
         return "Z"
 
 

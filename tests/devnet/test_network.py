@@ -43,7 +43,7 @@ def find_nodes(folder: Path) -> list[psutil.Process]:
             )
             if named and process.status() != psutil.STATUS_ZOMBIE and process.pid != os.getpid():
                 found.append(process)
-        except (psutil.NoSuchProcess, psutil.AccessDenied):
+        except psutil.NoSuchProcess, psutil.AccessDenied:
             continue
     return found
 

@@ -71,7 +71,7 @@ def test_the_forms(body: dict[str, Any]) -> None:
 def test_out_of_bounds_is_refused(index: int, change: dict[str, Any]) -> None:
     try:
         data = encode(GOOD[index] | change)
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return  # nothing like that can be written
     with pytest.raises(InvalidBytes):
         decode_operation(data)

@@ -9,7 +9,6 @@ import pytest
 import trio
 
 from devnet.conda_channel import publish
-from devnet.live_files import find_paths
 from econode.environments.conda_solving import describe_tools
 from econode.environments.description import NEUTRAL_PREFIX, decode_description
 from econode.errors import Error
@@ -38,7 +37,7 @@ async def test_python_scripts_and_editable_packages_are_the_buyers(buyer):
     """
     async with selling(buyer) as seller:
         assert await seller.run(buyer.capture(), script) == ["1", "mine", "3", "1", "[4]"]
-        await until(lambda: find_paths(seller.home, "native/environments/**/tool.*.pyc"))
+        await until(lambda: sorted(seller.home.glob("native/environments/**/tool.*.pyc")))
     assert (buyer.warnings, seller.reports[0]) == ([], "installing 1 package")
 
 

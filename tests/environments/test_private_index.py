@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from devnet.live_files import find_paths
 from econode.errors import Error
 from econode.machine.environments import make_lock
 from econode.selling.calling import RunFailed
@@ -56,7 +55,7 @@ def description(buyer, tmp_path):
 async def list_modules(seller, description):
     async with seller.hold(description) as prepared:
         return {
-            path.name.split(".")[0] for path in find_paths(prepared.mounts[0].source, "**/*.py*")
+            path.name.split(".")[0] for path in sorted(prepared.mounts[0].source.glob("**/*.py*"))
         }
 
 
@@ -99,7 +98,7 @@ async def test_a_function_loses_its_packages_with_the_grant(index, host, tmp_pat
         return __import__("greeting").VERSION
 
     async def revoke():
-        await until(lambda: find_paths(seller.home, "native/runs/*/work/began"))
+        await until(lambda: sorted(seller.home.glob("native/runs/*/work/began")))
         granted.clear()
         native.end_revoked_calls()
 

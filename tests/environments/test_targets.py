@@ -8,7 +8,6 @@ import pytest
 
 from devnet.conda_channel import publish
 from devnet.like_a_mac import disguise_environment
-from devnet.live_files import find_paths
 from econode.environments.conda_solving import describe_tools, name_subdir, solve
 from econode.environments.cuda_needs import explain_cuda_mismatch
 from econode.environments.description import Description, decode_description
@@ -221,8 +220,8 @@ async def test_condas_bytecode_arrives_after_the_start(buyer, forge, monkeypatch
     monkeypatch.setattr(bytecode, "_WAIT_SECONDS", 0)
     async with selling(buyer) as seller, seller.hold(describe_tools(["snake"], Target())) as held:
         folder = held.mounts[0].source / site
-        assert not find_paths(folder, "**/*.pyc")
-        await until(lambda: find_paths(folder, "**/*.pyc"))
+        assert not sorted(folder.glob("**/*.pyc"))
+        await until(lambda: sorted(folder.glob("**/*.pyc")))
 
 
 def test_bytecode_is_not_linked_through_symbolic_links(tmp_path):

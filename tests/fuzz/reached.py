@@ -5,9 +5,8 @@ import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from types import CodeType, FrameType
-from typing import Any, TypeVar
+from typing import Any
 
-T = TypeVar("T")
 ROOT = Path(__file__).resolve().parent.parent.parent
 LAYERS = ("identity", "crdt", "protocols", "node", "econode")
 FOLDERS = tuple(f"{ROOT / layer}/" for layer in LAYERS)
@@ -29,7 +28,7 @@ READERS = (
 """Where the bytes of peers go."""
 
 
-def trace_lines(work: Callable[[], T]) -> tuple[T, set[tuple[CodeType, int]]]:
+def trace_lines[T](work: Callable[[], T]) -> tuple[T, set[tuple[CodeType, int]]]:
     """What `work` gives, and the program's lines that it runs."""
     found: set[tuple[CodeType, int]] = set()
 

@@ -1,9 +1,9 @@
 """Compares a seller's values and files with known ones, part by part, as a check does."""
 
-import gzip
 import io
 import tarfile
 import zipfile
+import zlib
 
 from econode import values
 from econode.pool.results.differences import Differ
@@ -11,7 +11,7 @@ from econode.pool.results.large_values import join_reply
 from econode.values.tree import encode_tree
 
 _TEXT = b"score 7 in 0.5 s"
-_GZIP = gzip.compress(_TEXT, mtime=0)
+_GZIP = zlib.compress(_TEXT, 9, wbits=31)  # `gzip` writes another header in each Python
 _ARRAY = ["array", "<f8", ["tuple", 1, 2], bytes(16)]
 _VALUE = encode_tree(["tuple", "returned", ["dict", "a", _ARRAY, "b", ["list", 1.5, "c 1", _GZIP]]])
 

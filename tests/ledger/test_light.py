@@ -201,7 +201,7 @@ def test_what_is_altered_and_sealed_again_proves_no_other_fact(path, data):
     try:
         altered = msgspec.msgpack.decode(bytes(payload), type=Bundle)
         proven = verify_bundle(altered, ANCHOR, NOW_MS)
-    except (msgspec.DecodeError, InvalidBytes, UnicodeDecodeError):
+    except msgspec.DecodeError, InvalidBytes, UnicodeDecodeError:
         return
     honest = verify_bundle(bundle, ANCHOR, NOW_MS)
     assert (proven.position, proven.facts) == (honest.position, honest.facts)

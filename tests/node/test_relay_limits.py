@@ -32,7 +32,7 @@ class Stream:
     async def read(self, n):
         try:
             data = await self._pipe.receive_some(n)
-        except (trio.BrokenResourceError, trio.ClosedResourceError):
+        except trio.BrokenResourceError, trio.ClosedResourceError:
             data = b""
         if not data:
             raise MuxedStreamEOF
@@ -115,7 +115,7 @@ async def is_open(one, other):
         await one.write(b"x")
         with trio.fail_after(1):
             return await other.read(1) == b"x"
-    except (MuxedStreamEOF, trio.BrokenResourceError):
+    except MuxedStreamEOF, trio.BrokenResourceError:
         return False
 
 

@@ -118,7 +118,7 @@ async def ask_for_direct_way(asker, asked):
         stream = await asker._host.open_stream(connection, punch.PUNCH_PROTOCOL)
         await send_message(stream, HolePunch(type=HolePunch.CONNECT))
         answer = await receive_message(stream, HolePunch)
-    except (DialError, StreamReset):
+    except DialError, StreamReset:
         return None
     await stream.reset()
     return [str(Multiaddr(place)) for place in answer.ObsAddrs]

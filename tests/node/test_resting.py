@@ -45,7 +45,7 @@ async def pair(request, nursery, monkeypatch):
     monkeypatch.setattr(yamux, "open_wire", lambda line: line)
     monkeypatch.setattr(yamux, "find_relay", lambda _: "")
     monkeypatch.setattr(yamux, "cut", lambda line: line.stream.receive_stream.close())
-    lines = list(map(Line, memory_stream_pair(), (True, False)))
+    lines = list(map(Line, memory_stream_pair(), (True, False), strict=False))
     ours, theirs = (yamux.BoundedYamux(line, ID(b"peer")) for line in lines)
     for muxer in (ours, theirs):
         if request.param == "accounts":

@@ -173,7 +173,7 @@ def load_all(operations: Sequence[bytes], committee: Committee) -> list[Request]
 class Node:
     """One peer with its durable rows and its ledger; a restart keeps only those."""
 
-    def __init__(self, world: "World", key: PrivateKey) -> None:
+    def __init__(self, world: World, key: PrivateKey) -> None:
         self.world, self.key = world, key
         self.rows: dict[tuple[int, str, int], Persist] = {}
         self.ledger: list[Executed] = []

@@ -51,7 +51,11 @@ def test_a_failure_is_shrunk():
     def fails(plan):
         return bool(plan.byzantine) and any(fault.kind == "cut" for fault in plan.faults)
 
-    plan = next(p for p in map(make_plan, range(500), [7] * 500) if fails(p) and len(p.faults) > 4)
+    plan = next(
+        p
+        for p in map(make_plan, range(500), [7] * 500, strict=False)
+        if fails(p) and len(p.faults) > 4
+    )
     small = shrink(plan, is_failing=fails)
     assert ([f.kind for f in small.faults], len(small.byzantine)) == (["cut"], 1)
     assert (small.seed, small.n, small.link) == (plan.seed, plan.n, plan.link)

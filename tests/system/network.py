@@ -56,7 +56,7 @@ def wait_until(is_done: Callable[[], Any], what: str, s_max: float = WAIT_S_MAX)
     raise AssertionError(f"not within {s_max:.0f} s: {what}")
 
 
-def wait_reached(node: "RealNode", position: int, committee: str | None = None) -> None:
+def wait_reached(node: RealNode, position: int, committee: str | None = None) -> None:
     """Wait until the node has executed the batch at `position`. A write returns once its own node
     has executed it: call this before reading its effect from another node."""
 
@@ -115,7 +115,7 @@ def start_process(
     environment: Mapping[str, str],
     prefix: Sequence[str],
     cwd: Path | None = None,
-) -> "subprocess.Popen[bytes] | WarmProcess":
+) -> subprocess.Popen[bytes] | WarmProcess:
     """`econode ARGUMENTS` in a session of its own; see `econode` and `devnet/warm.py`."""
     words = [str(argument) for argument in arguments]
     told = make_environment(root) | environment

@@ -12,7 +12,7 @@ class OwnService:
     def __init__(self, program: Path) -> None:
         self._program = program
 
-    def __enter__(self) -> "OwnService":
+    def __enter__(self) -> OwnService:
         self._process = subprocess.Popen(
             [sys.executable, str(self._program), "0"],
             stdout=subprocess.PIPE,

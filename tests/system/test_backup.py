@@ -49,7 +49,7 @@ class Load:
             pay(self._network, 1)
             self.done += 1
 
-    def __enter__(self) -> "Load":
+    def __enter__(self) -> Load:
         self._thread.start()
         return self
 

@@ -12,7 +12,6 @@ from tempfile import TemporaryDirectory
 
 import pytest
 
-from devnet.live_files import find_paths
 from devnet.scripted_model import serving
 from econode.machine.package_index import make_command
 from tests.system import namespaces
@@ -89,7 +88,7 @@ def pool_machines(ann, bob):
         *means, last = buyer.type(analyse).splitlines()
         assert [round(float(each.split()[1])) for each in means] == [12] * 40
         assert last.startswith("{'spot_by_buyer': 40}")
-        assert find_paths(seller.home / ".econode" / "native", "**/pandas")
+        assert sorted((seller.home / ".econode" / "native").glob("**/pandas"))
 
 
 def share_a_model(ann, bob):

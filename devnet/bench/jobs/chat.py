@@ -144,7 +144,7 @@ def _embed(endpoint: Endpoint, expected: list[list[float]] | None) -> tuple[Any,
     with _connect(endpoint) as client:
         found = [x.embedding for x in client.embeddings.create(model=MODEL, input=_QUESTIONS).data]
     wanted = expected or found
-    is_same = len(found) == len(wanted) and all(map(_is_parallel, found, wanted))
+    is_same = len(found) == len(wanted) and all(map(_is_parallel, found, wanted, strict=False))
     return found, [] if is_same else ["the embeddings differ from the direct ones"]
 
 

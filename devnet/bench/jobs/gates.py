@@ -6,7 +6,7 @@ from collections import Counter
 from contextlib import suppress
 from pathlib import Path
 
-from devnet.live_files import find_paths, read_files
+from devnet.live_files import read_files
 
 SCRIPT = 'echo "start $0"; mkfifo "gate-$0"; read x <"gate-$0"; rm "gate-$0"; echo ok >"$0.txt"'
 """For `sh -c SCRIPT NAME`. A pipe lets dozens wait without using the processor."""
@@ -19,7 +19,7 @@ class Gates:
         self._folder = folder
 
     def list_waiting(self, prefix: str = "", home: str = "*") -> list[Path]:
-        return find_paths(self._folder, f"{home}/commands/*/checkouts/*/gate-{prefix}*")
+        return sorted(self._folder.glob(f"{home}/commands/*/checkouts/*/gate-{prefix}*"))
 
     def open(self, prefix: str = "", home: str = "*", count: int | None = None) -> None:
         """Let the waiting commands whose names have this prefix end, or only `count` of them."""

@@ -57,7 +57,7 @@ class Lab:
         self.programs: dict[str, str] = {}
         """For dishonest owners: the module that runs in place of `node.cli`."""
 
-    def found(self, configure: "Callable[[Lab], None] | None" = None) -> None:
+    def found(self, configure: Callable[[Lab], None] | None = None) -> None:
         """Make the homes and the genesis, `configure` the homes, and start the nodes. Raises
         Problem."""
         founder, *others = self.names

@@ -26,11 +26,11 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     burned: int
     faults: tuple[str, ...] = ()
 
-    def retime(self, name: str, seconds: float) -> "Part":
+    def retime(self, name: str, seconds: float) -> Part:
         """A copy of this part that shows another system's name and time, for comparison."""
         return msgspec.structs.replace(self, name=name, seconds=seconds, cost=0, faults=())
 
-    def add_fault(self, fault: str) -> "Part":
+    def add_fault(self, fault: str) -> Part:
         return msgspec.structs.replace(self, faults=(*self.faults, fault))
 
 

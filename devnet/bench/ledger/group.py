@@ -6,7 +6,6 @@ import time
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -24,8 +23,6 @@ STOP_SECONDS_MAX = 10.0
 LINE_BYTES_MAX = 64 * 1024 * 1024
 CREDITS = 10**12
 
-Answer = TypeVar("Answer", Ready, Reading)
-
 
 class MemberProcess:
     """A handle on one committee member's process, which answers one command at a time."""
@@ -37,7 +34,9 @@ class MemberProcess:
         self.started_at_s = started_at_s
         self._buffer = bytearray()
 
-    async def receive(self, kind: type[Answer], seconds: float = ANSWER_SECONDS_MAX) -> Answer:
+    async def receive[Answer: (Ready, Reading)](
+        self, kind: type[Answer], seconds: float = ANSWER_SECONDS_MAX
+    ) -> Answer:
         """Read the process's next line as `kind`. Raises Problem if it has ended or is late."""
         assert self._process.stdout is not None
         with trio.move_on_after(seconds):

@@ -213,7 +213,7 @@ class _Crowd:
         try:
             said, _ = self._process.communicate(timeout=self._seconds + CROWD_SECONDS_MAX)
             found: dict[str, float] = json.loads(said)
-        except (subprocess.TimeoutExpired, json.JSONDecodeError):
+        except subprocess.TimeoutExpired, json.JSONDecodeError:
             raise Problem("bench-crowd", "the misbehaving peers failed") from None
         finally:
             self._process.kill()

@@ -17,7 +17,7 @@ from typing import Any
 import cbor2
 import trio
 
-import node.links  # noqa: F401  (lets libp2p load on Python 3.14)
+import node.links  # noqa: F401  (lets libp2p load without coincurve)
 
 # isort: split
 from libp2p.pubsub.pb import rpc_pb2
@@ -221,7 +221,7 @@ class Frames:
         return _make_submit(peer.target, forged)
 
 
-def make_frame_deeds(target: Target) -> "dict[str, Do]":
+def make_frame_deeds(target: Target) -> dict[str, Do]:
     """The functions of the attacks that send prebuilt messages, by name."""
     frames = Frames(target)
     forged: dict[bytes, bytes] = {}

@@ -81,7 +81,7 @@ class Ssh:
         self._host = host
         self._rsync_options = rsync_options
 
-    def use_rsync_options(self, options: str) -> "Ssh":
+    def use_rsync_options(self, options: str) -> Ssh:
         return Ssh(self._command, self._host, options)
 
     def run(self, project: Path, argv: Sequence[str] = ("true",)) -> None:

@@ -123,7 +123,7 @@ def measure_rate(
 
 
 def _run_many(
-    opener: NodeClient, events: "queue.Queue[Event]", bidders: tuple[str, ...], count: int
+    opener: NodeClient, events: queue.Queue[Event], bidders: tuple[str, ...], count: int
 ) -> float:
     """Auctions a second, from the first request to the last result."""
     order = _make_order(RATE_KIND, bidders)
@@ -151,7 +151,7 @@ def _make_order(kind: str, bidders: tuple[str, ...]) -> AuctionOrder:
 
 
 def _run_auction(
-    opener: NodeClient, events: "queue.Queue[Event]", kind: str, bidders: tuple[str, ...]
+    opener: NodeClient, events: queue.Queue[Event], kind: str, bidders: tuple[str, ...]
 ) -> tuple[float, float, float]:
     """Run one auction. Returns the milliseconds from the request until the auction is open, until
     it has a result, and until a quorum has signed that result.
@@ -179,14 +179,14 @@ def _time_transfer(client: NodeClient, to: str) -> float:
     return (time.monotonic() - begun) * 1000
 
 
-def _take(events: "queue.Queue[Event]", deadline: float) -> Event:
+def _take(events: queue.Queue[Event], deadline: float) -> Event:
     try:
         return events.get(timeout=max(0.0, deadline - time.monotonic()))
     except queue.Empty:
         raise Problem("bench-auction", "an auction did not end in time") from None
 
 
-def _listen(home: Home) -> "queue.Queue[Event]":
+def _listen(home: Home) -> queue.Queue[Event]:
     """Collects the ends of auctions from the node's event stream while the node runs."""
     found: queue.Queue[Event] = queue.Queue()
     client = connect(home)

@@ -26,7 +26,7 @@ Input = Callable[[], None]
 class Machine:
     """A machine with a store, a clock and a process. `host` is None while the machine is down."""
 
-    def __init__(self, world: "World", key: bytes) -> None:
+    def __init__(self, world: World, key: bytes) -> None:
         self._world = world
         self.key = key
         self.store = MemoryStore()

@@ -58,7 +58,7 @@ class World:
         """
         self._ambushed = b""
 
-    def run(self) -> "World":
+    def run(self) -> World:
         rng = self.rng
         for machine in self.machines.values():
             machine.start()

@@ -67,7 +67,7 @@ def groups(
     raise typer.Exit(1 if violations else 0)
 
 
-def _sum_up(verdicts: "list[Verdict]") -> tuple[int, float, float]:
+def _sum_up(verdicts: list[Verdict]) -> tuple[int, float, float]:
     """Return the number of simulations, the percentage of their hours with a quorum, and the
     percentage in which the founder's machine was on.
     """

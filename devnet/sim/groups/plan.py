@@ -33,7 +33,7 @@ class Machine:
     """One simulated node, which joins at the hour `joins`. `inviter` is None for the founder."""
 
     key: bytes
-    inviter: "Machine | None"
+    inviter: Machine | None
     joins: int
     is_laptop: bool
     is_reachable: bool

@@ -158,7 +158,7 @@ def _replay(seed: int, as_json: bool) -> None:
     raise typer.Exit(1 if verdict.violations else 0)
 
 
-def _render_seed(verdict: "SeedVerdict") -> list[str]:
+def _render_seed(verdict: SeedVerdict) -> list[str]:
     pairs = [
         ("attack", verdict.attack),
         ("gain", f"{verdict.gain} credits by attacking"),
@@ -167,7 +167,7 @@ def _render_seed(verdict: "SeedVerdict") -> list[str]:
     return ["", *render_pairs(pairs), *(f"VIOLATION {text}" for text in verdict.violations)]
 
 
-def _render(report: "MarketReport") -> list[str]:
+def _render(report: MarketReport) -> list[str]:
     lines = render_pairs(
         [
             ("seeds", f"{report.seeds} from {report.first_seed}"),
@@ -225,7 +225,7 @@ def _render(report: "MarketReport") -> list[str]:
     return lines
 
 
-def _render_tables(report: "MarketReport") -> list[str]:
+def _render_tables(report: MarketReport) -> list[str]:
     roles = [(each.role, each.agents, each.no_worse, each.cost, each.gain) for each in report.roles]
     lines = ["", *render_table(["honest", "agents", "no worse", "cost of runs", "gain"], roles)]
     rows = [
@@ -245,7 +245,7 @@ def _render_tables(report: "MarketReport") -> list[str]:
     return [*lines, "", *render_table(heads, rows)]
 
 
-def _render_defects(report: "DefectReport") -> list[str]:
+def _render_defects(report: DefectReport) -> list[str]:
     rows = [(found.name, found.first_seed, found.violation) for found in report.defects]
     table = render_table(["defect", "first seed", "breach"], rows)
     return [*table, "", f"{report.found} found, {report.missed} missed"]

@@ -57,11 +57,11 @@ class Waiting:
 class Leader:
     """An honest primary: orders all operations in order of arrival, with the right time."""
 
-    def __init__(self, world: "MarketWorld", name: str) -> None:
+    def __init__(self, world: MarketWorld, name: str) -> None:
         self.name = name
         self.rng = random.Random(f"{world.plan.seed}/leader/{name}")
 
-    def choose(self, world: "MarketWorld", ready: Sequence[Waiting]) -> list[Waiting] | None:
+    def choose(self, world: MarketWorld, ready: Sequence[Waiting]) -> list[Waiting] | None:
         """Choose the next batch from the operations that are `ready`.
 
         An empty list allows an empty batch, which advances the agreed time. None means no batch at
@@ -69,10 +69,10 @@ class Leader:
         """
         return list(ready)
 
-    def choose_time(self, world: "MarketWorld") -> int:
+    def choose_time(self, world: MarketWorld) -> int:
         return world.now_ms
 
-    def choose_digest(self, world: "MarketWorld", batch: Sequence[Waiting]) -> bytes:
+    def choose_digest(self, world: MarketWorld, batch: Sequence[Waiting]) -> bytes:
         return world.make_digest(batch, 0)
 
 
@@ -81,17 +81,17 @@ class Byzantine(Leader):
     members, and gives each batch the earliest allowed time, the true one or the latest, at random.
     """
 
-    def choose_time(self, world: "MarketWorld") -> int:
+    def choose_time(self, world: MarketWorld) -> int:
         return world.now_ms + self.rng.choice((-STALE_MS, 0, SKEW_MS))
 
 
 class Censor(Byzantine):
     """Orders no bids, results or reports on overdue phases from honest parties while it leads."""
 
-    def choose(self, world: "MarketWorld", ready: Sequence[Waiting]) -> list[Waiting] | None:
+    def choose(self, world: MarketWorld, ready: Sequence[Waiting]) -> list[Waiting] | None:
         return [each for each in ready if not self.dislikes(world, each)]
 
-    def dislikes(self, world: "MarketWorld", each: Waiting) -> bool:
+    def dislikes(self, world: MarketWorld, each: Waiting) -> bool:
         party = world.parties[each.author]
         kinds = (CommitBids, RevealBids, CommitWork, RevealWork, Inventory, *BUYING)
         return party.is_honest and isinstance(each.operation.body, kinds)
@@ -100,7 +100,7 @@ class Censor(Byzantine):
 class CensorBids(Censor):
     """Leaves out only honest parties' bids: a rival that is not in the auction cannot win it."""
 
-    def dislikes(self, world: "MarketWorld", each: Waiting) -> bool:
+    def dislikes(self, world: MarketWorld, each: Waiting) -> bool:
         kinds = (CommitBids, *BUYING)
         return world.parties[each.author].is_honest and isinstance(each.operation.body, kinds)
 
@@ -108,7 +108,7 @@ class CensorBids(Censor):
 class CensorOne(Censor):
     """Leaves out all operations of one honest party, which stays the same during a simulation."""
 
-    def dislikes(self, world: "MarketWorld", each: Waiting) -> bool:
+    def dislikes(self, world: MarketWorld, each: Waiting) -> bool:
         honest = [party.name for party in world.parties.values() if party.is_honest]
         return each.author == honest[world.plan.seed % len(honest)]
 
@@ -116,7 +116,7 @@ class CensorOne(Censor):
 class Slow(Byzantine):
     """Delays every batch until just before the members would replace it as primary."""
 
-    def choose(self, world: "MarketWorld", ready: Sequence[Waiting]) -> list[Waiting] | None:
+    def choose(self, world: MarketWorld, ready: Sequence[Waiting]) -> list[Waiting] | None:
         pressed = world.is_pressed(margin_ms=TIMEOUT_MS // 4)
         return list(ready) if pressed else None
 
@@ -125,7 +125,7 @@ class Shuffler(Byzantine):
     """Shuffles each batch, keeping each account's nonces in order. Of several digests it picks the
     one by which most cheats would be drawn as checkers of the open tasks."""
 
-    def choose(self, world: "MarketWorld", ready: Sequence[Waiting]) -> list[Waiting] | None:
+    def choose(self, world: MarketWorld, ready: Sequence[Waiting]) -> list[Waiting] | None:
         queues: dict[bytes, list[Waiting]] = {}
         for each in ready:
             queues.setdefault(each.signer, []).append(each)
@@ -137,7 +137,7 @@ class Shuffler(Byzantine):
                 del queues[signer]
         return batch
 
-    def choose_digest(self, world: "MarketWorld", batch: Sequence[Waiting]) -> bytes:
+    def choose_digest(self, world: MarketWorld, batch: Sequence[Waiting]) -> bytes:
         found = [world.make_digest(batch, i) for i in range(GRIND_MAX)]
         return max(found, key=lambda digest: (world.count_friends_drawn(digest), digest))
 

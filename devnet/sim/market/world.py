@@ -13,7 +13,6 @@ import contextlib
 import hashlib
 import heapq
 from collections.abc import Sequence
-from typing import TypeVar
 
 from crdt.facts import Fact
 from crdt.facts.auctions import Delivered
@@ -35,8 +34,6 @@ from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.named_rules import get_rules
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Executed
-
-B = TypeVar("B")
 
 BATCH_MS = 40
 """Time from a proposal to its execution."""
@@ -179,7 +176,7 @@ class MarketWorld:
             if each.heard_ms is not None and each.heard_ms <= self.now_ms
         ]
 
-    def list_said(self, kind: type[B]) -> list[tuple[bytes, B]]:
+    def list_said[B](self, kind: type[B]) -> list[tuple[bytes, B]]:
         """The (signer, body) of recently submitted operations of this kind, whether executed or
         not, with the newest last. Cheats use it to spy on others.
         """
@@ -208,7 +205,7 @@ class MarketWorld:
 
     # --- running -----------------------------------------------------------------------------
 
-    def run(self, *, to_the_end: bool = True) -> "MarketWorld":
+    def run(self, *, to_the_end: bool = True) -> MarketWorld:
         """Run until every errand was requested and every task has ended; unless `to_the_end`, only
         until the first violation."""
         for party in self.parties.values():

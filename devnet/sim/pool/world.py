@@ -69,7 +69,7 @@ class World:
         self._samples: dict[Item, list[Check]] = {}
         self._longest_s = max(plan.seconds)
 
-    def run(self) -> "World":
+    def run(self) -> World:
         """Run the job to its end. Raises Violation."""
         for call in self.calls:
             self._tell(events.Submitted(self.workload, call, has_more=True))

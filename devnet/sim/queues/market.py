@@ -114,7 +114,7 @@ class World:
             machine.on_start = self._on_start
             machine.on_end = self._on_end
 
-    def run(self) -> "World":
+    def run(self) -> World:
         for request in self.requests:
             self._run_until(request.at)
             self._now = request.at

@@ -3,7 +3,6 @@
 import hashlib
 from collections.abc import Callable
 from functools import partial
-from typing import TypeVar
 
 import msgspec
 
@@ -37,14 +36,12 @@ from protocols.pbft.pool import Request
 from protocols.requests import parse_request
 from protocols.state_tree import compute_digest, is_chunk
 
-T = TypeVar("T", bound=Case)
-
 
 class WrongResult(InvalidBytes):
     """The result in a case does not follow from its inputs."""
 
 
-def _read(data: bytes, kind: type[T]) -> T:
+def _read[T: Case](data: bytes, kind: type[T]) -> T:
     return schema.decode(data, kind, size_max=CASE_BYTES_MAX)
 
 

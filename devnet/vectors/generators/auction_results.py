@@ -55,7 +55,7 @@ class _Held:
         self.fact = fact
 
     @classmethod
-    def find(cls, village: Village, kind: type[Result]) -> "_Held":
+    def find(cls, village: Village, kind: type[Result]) -> _Held:
         """Find the first fact of type `kind`, an auction's result, in the village's log."""
         told = ((case, f) for case, facts in village.steps for f in facts if isinstance(f, kind))
         case, fact = next(told)

@@ -102,7 +102,9 @@ class Village:
                 for name in self.members
             ),
             accounts=tuple(Allotment(self._peer(name), 100_000) for name in ("alice", "bob")),
-            parameters=Parameters(**{"snapshot_ms_min": 0, "snapshot_settlements": 1} | parameters),
+            parameters=Parameters(
+                **{"snapshot_ms_min": 0, "snapshot_settlements": 1, **parameters}
+            ),
             semantics=self._forced_version or semantics,
         )
         self.begin(self.genesis)

@@ -227,7 +227,8 @@ class OpenTasks:
             outcomes = [
                 (call, result) for call, result in outcomes if not isinstance(result, Error)
             ]
-            for call in filter(None, [*failed_calls, *(item.given for item in unfinished)]):
+            calls: list[Any] = [*failed_calls, *(item.given for item in unfinished)]
+            for call in filter(None, calls):
                 self._dispatcher.tell(Returned(call))
         elif not tracked.is_given_up:
             tracked.on_end(opened, unfinished)

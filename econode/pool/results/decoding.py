@@ -161,7 +161,7 @@ def _restore_exception(
         return None
     base = next(ancestor for ancestor in kind.__mro__ if ancestor.__module__ == "builtins")
     with suppress(Exception):  # parts that do not fit the class; its `__str__` may raise anything
-        state = (
+        state: Any = (
             values.decode(content, (), call.classes) if content else ((_UnquotedText(message),), {})
         )
         args = expect(state[0], tuple)  # a tuple only: a huge range could fill the memory

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable
 from functools import wraps
-from typing import Any, TypeVar
+from typing import Any
 
 from node.api.contract import AddRoute
 from node.api.event_stream import OpenStream
@@ -10,11 +10,10 @@ from node.api.node_service import NodeService
 from node.light.following import refuse_light
 from node.routes.route import Light, Route
 
-F = TypeVar("F", bound=Callable[..., Any])
 Handler = Callable[..., Awaitable[Any]]
 
 
-def handles(route: Route[Any]) -> Callable[[F], F]:
+def handles[F: Callable[..., Any]](route: Route[Any]) -> Callable[[F], F]:
     """Mark a method of a `Handlers` class as the handler of `route`. The method's docstring and
     parameters describe the route in the OpenAPI document."""
 

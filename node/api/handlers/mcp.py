@@ -83,7 +83,7 @@ class McpDoor:
             self._loading_finished.set()
 
 
-def _load(connect: "Callable[[], Connection]") -> "StreamableHTTPSessionManager":
+def _load(connect: Callable[[], Connection]) -> StreamableHTTPSessionManager:
     from mcp.server.transport_security import TransportSecuritySettings
 
     from econode.gateways.mcp_server import make_server

@@ -81,7 +81,7 @@ def serve_a2a(
     asyncio.run(serve(app, listener))
 
 
-def _open_task_store(home: Path) -> "TaskBook":
+def _open_task_store(home: Path) -> TaskBook:
     import sqlite3
 
     from econode.gateways.a2a_tasks import FILE, TaskBook

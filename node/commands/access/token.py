@@ -136,7 +136,7 @@ def make_token(
     hint("anyone who has the token has these rights; it is not shown again", json)
 
 
-def _choose_model(home: HomeOption, name: str | None) -> "Model":
+def _choose_model(home: HomeOption, name: str | None) -> Model:
     from node.features.models.models import routes
     from node.features.models.models.aliases import find_model
 
@@ -156,7 +156,7 @@ def _choose_model(home: HomeOption, name: str | None) -> "Model":
 
 
 def _show_settings(
-    name: AgentName, created: "TokenMade", model: "Model | None", info: "NodeInfo", json: bool
+    name: AgentName, created: TokenMade, model: Model | None, info: NodeInfo, json: bool
 ) -> None:
     agent = AGENTS[name]
     context = model.context_length if model else None
@@ -175,7 +175,7 @@ def _show_settings(
     hint(f"the token has the right `{created.token.may}`, and may spend {limit}", json)
 
 
-def _render_usage(created: "TokenMade", url: str) -> list[str]:
+def _render_usage(created: TokenMade, url: str) -> list[str]:
     pairs = [("token", created.secret), *_describe(created.token)]
     path = "/openai/v1/models" if created.token.may == "models" else "/v1/status"
     use = f'curl -H "Authorization: Bearer {created.secret}" {url}{path}'
@@ -221,7 +221,7 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
         hint(f"tokens that may trade or operate can {_CODE_WARNING}", json)
 
 
-def _runs_code(token: "Token") -> bool:
+def _runs_code(token: Token) -> bool:
     from node.schemas.tokens import RUNS_CODE
 
     return token.may in RUNS_CODE and not token.expired
@@ -305,7 +305,7 @@ def _parse_origin(text: str) -> str:
     raise typer.BadParameter(detail, param_hint="--origin")
 
 
-def _describe(token: "Token") -> list[tuple[str, str]]:
+def _describe(token: Token) -> list[tuple[str, str]]:
     spaces = ("all shared ones", "the agents' own", *token.spaces) if token.kept else token.spaces
     return [
         ("name", token.name),
@@ -317,7 +317,7 @@ def _describe(token: "Token") -> list[tuple[str, str]]:
     ]
 
 
-def _render_limit(token: "Token") -> str:
+def _render_limit(token: Token) -> str:
     if token.may == "read":
         return ""
     if token.limit is None:

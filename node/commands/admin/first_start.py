@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from node.home.folder import Home
 
 
-def prepare(home: "Home") -> None:
+def prepare(home: Home) -> None:
     """Create the home, or its missing files, from the environment's variables. Raises Problem."""
     from identity.keys import PrivateKey
     from node.home.given import is_given, read_given
@@ -43,14 +43,14 @@ def prepare(home: "Home") -> None:
             _enter_network(home)
 
 
-def _install_config(home: "Home", text: str) -> None:
+def _install_config(home: Home, text: str) -> None:
     from econode.machine.syncing import write_atomic
 
     if not home.config_path.exists() or home.config_path.read_bytes() != text.encode():
         write_atomic(home.config_path, text.encode())
 
 
-def _install_key(home: "Home", text: str) -> None:
+def _install_key(home: Home, text: str) -> None:
     from econode.machine.syncing import write_atomic
     from identity import keys
     from identity.errors import InvalidKey
@@ -76,7 +76,7 @@ def _install_key(home: "Home", text: str) -> None:
         )
 
 
-def _enter_network(home: "Home") -> None:
+def _enter_network(home: Home) -> None:
     """Join a network by invitation, found one, or install a given genesis.
 
     A founder needs no invitation, so the invitation's file may be missing if founders are named.
@@ -106,7 +106,7 @@ def _enter_network(home: "Home") -> None:
         put_genesis(home, genesis)
 
 
-def _found_network(home: "Home", text: str) -> None:
+def _found_network(home: Home, text: str) -> None:
     """Found the network with the other founders in `text`.
 
     Raises Problem if this node's address is not among the founders'.

@@ -90,7 +90,7 @@ def init(
         hint("next: found a network (econode genesis new NAME) or join one (--genesis FILE)", json)
 
 
-def _already_initialised_problem(home: "Home") -> Exception:
+def _already_initialised_problem(home: Home) -> Exception:
     from node.problem import Problem
 
     return Problem(
@@ -102,7 +102,7 @@ def _already_initialised_problem(home: "Home") -> Exception:
     )
 
 
-def put_genesis(home: "Home", genesis: Any) -> None:
+def put_genesis(home: Home, genesis: Any) -> None:
     """Install `genesis` in the home. Raises Problem if the node has run with another one."""
     from node.home.folder import check_network
     from node.ledger.file import read_network
@@ -115,7 +115,7 @@ def put_genesis(home: "Home", genesis: Any) -> None:
     home.write_genesis(genesis)
 
 
-def choose_listening(home: "Home", listen: list[str]) -> list[str]:
+def choose_listening(home: Home, listen: list[str]) -> list[str]:
     """Validate the --listen addresses for a new config.toml, and return them.
 
     If a config.toml exists already, it is checked and must agree with them. Raises Problem before
@@ -140,7 +140,7 @@ def choose_listening(home: "Home", listen: list[str]) -> list[str]:
     return requested
 
 
-def avoid_busy_port(home: "Home") -> list[str]:
+def avoid_busy_port(home: Home) -> list[str]:
     """Choose a listening address with a free port, if another program has the default port.
 
     Returns an empty list to keep the default or the configured address.
@@ -159,7 +159,7 @@ def avoid_busy_port(home: "Home") -> list[str]:
 
 
 def make_files(
-    home: "Home",
+    home: Home,
     listen: list[str],
     seal: bool,
     peers: Mapping[str, str] | None = None,
@@ -195,7 +195,7 @@ def make_files(
         write_atomic(home.config_path, render_config(values).encode())
 
 
-def close_to_group(home: "Home") -> None:
+def close_to_group(home: Home) -> None:
     """Remove group access from secret files: with an fsGroup, Kubernetes adds it at each mount.
 
     Files that all users can access are left alone, so that they are refused and the owner finds
@@ -213,7 +213,7 @@ def close_to_group(home: "Home") -> None:
             )
 
 
-def describe_home(home: "Home") -> dict[str, Any]:
+def describe_home(home: Home) -> dict[str, Any]:
     """The node's PeerId, address and network, as `econode init` and `econode id` show them."""
     from node.home.addresses import find_dialable
     from node.home.config_file import load_config
@@ -261,7 +261,7 @@ def show_id(home: HomeOption = None, json: JsonOption = False) -> None:
         )
 
 
-def load_for_start(home: "Home", flags: list[str]) -> "Config":
+def load_for_start(home: Home, flags: list[str]) -> Config:
     from node.home.config_file import load_runnable
     from node.machine.installation import list_incompatible_extras
 
@@ -271,7 +271,7 @@ def load_for_start(home: "Home", flags: list[str]) -> "Config":
     return config
 
 
-def run_home(home: "Home", config: "Config", *, shows_log: bool = False) -> int:
+def run_home(home: Home, config: Config, *, shows_log: bool = False) -> int:
     """Lock the home, run its node until it stops, and return the exit code.
 
     Logs go to standard error. A terminal gets only the lines that concern the owner, unless
@@ -314,7 +314,7 @@ def run_home(home: "Home", config: "Config", *, shows_log: bool = False) -> int:
             home.remove_info()
 
 
-def _check_runnable(home: "Home", config: "Config") -> None:
+def _check_runnable(home: Home, config: Config) -> None:
     from node.home.folder import check_member_addresses, check_network
     from node.ledger.file import read_network
     from node.problem import Problem

@@ -86,7 +86,7 @@ def _parse_network_id(text: str) -> bytes:
 
 
 async def _serve(
-    key: "PrivateKey", config: "Config", networks: list[bytes], address: str | None, as_json: bool
+    key: PrivateKey, config: Config, networks: list[bytes], address: str | None, as_json: bool
 ) -> None:
     import trio
 

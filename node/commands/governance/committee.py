@@ -205,7 +205,7 @@ def reopen(
     show(result, json, lambda: render_pairs(pairs))
 
 
-def _find(client: "NodeClient", name: str, parent: str | None = None) -> "Committee":
+def _find(client: NodeClient, name: str, parent: str | None = None) -> Committee:
     """Find the committee with this name or id; with `parent`, the proposal made there."""
     from node.problem import not_found
 
@@ -222,13 +222,13 @@ def _find(client: "NodeClient", name: str, parent: str | None = None) -> "Commit
     raise not_found(kind, name, "`econode committee list` shows all committees")
 
 
-def _describe_state(committee: "Committee") -> str:
+def _describe_state(committee: Committee) -> str:
     if committee.state == "standing":
         return "standing"
     return f"proposed ({len(committee.consented)} of {len(committee.members)} consented)"
 
 
-def _describe_member(committee: "Committee", peer: str) -> str:
+def _describe_member(committee: Committee, peer: str) -> str:
     if committee.state == "standing":
         return peer
     return f"{peer}  {'consented' if peer in committee.consented else 'not yet'}"

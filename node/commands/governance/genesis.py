@@ -78,13 +78,13 @@ def new(
 
 
 def found_network(
-    home: "Home",
+    home: Home,
     name: str,
     bond: int = BOND_DEFAULT,
     free: int = FREE_DEFAULT,
     address: str | None = None,
     accounts: Sequence[str] = (),
-) -> "Genesis":
+) -> Genesis:
     """Write a genesis whose only member is the home's node. The caller holds the home's lock."""
     from protocols.economy.semantics import SUPPORTED
     from protocols.genesis import Genesis, Member
@@ -212,7 +212,7 @@ def _parse_account(text: str) -> Any:
         raise typer.BadParameter(str(error), param_hint="--add-account") from None
 
 
-def _validate(genesis: "Genesis", path: Path) -> "Genesis":
+def _validate(genesis: Genesis, path: Path) -> Genesis:
     """Validate a genesis before it is written, by parsing it as every reader will.
 
     Raises Problem.
@@ -231,7 +231,7 @@ def _validate(genesis: "Genesis", path: Path) -> "Genesis":
         ) from None
 
 
-def _show(genesis: "Genesis", path: Path, as_json: bool) -> None:
+def _show(genesis: Genesis, path: Path, as_json: bool) -> None:
     import msgspec
 
     from protocols.committee import compute_faults, compute_quorum

@@ -93,14 +93,14 @@ def list_members(
     show(membership, json, lambda: [*render_table(head, rows), "", *render_pairs(summary)])
 
 
-def _describe_applicant(applicant: "Applicant", membership: "Members") -> tuple[str, str]:
+def _describe_applicant(applicant: Applicant, membership: Members) -> tuple[str, str]:
     is_candidate = membership.seats_by_consent and applicant.state == "admitted"
     wait = f" waits for {applicant.waits_for}" if applicant.waits_for else ""
     label = "candidate" if is_candidate else _APPLICANT_LABELS[applicant.state]
     return label, applicant.peer_id + wait
 
 
-def describe_seat(client: "NodeClient", result: "Executed") -> str:
+def describe_seat(client: NodeClient, result: Executed) -> str:
     """Say whether this node is a member now, or a candidate and what it still waits for."""
     if result.fact["kind"] == "member_joined":
         return f"a member after position {result.position}"
@@ -111,7 +111,7 @@ def describe_seat(client: "NodeClient", result: "Executed") -> str:
     return f"a member after position {membership.start}"
 
 
-def _describe_votes(member: "CommitteeMember", needed: int) -> list[str]:
+def _describe_votes(member: CommitteeMember, needed: int) -> list[str]:
     votes_by_successor = Counter(vote.successor for vote in member.votes)
     return [
         f"{count} of {needed} votes: " + ("remove it" if key is None else f"replace it by {key}")
@@ -119,7 +119,7 @@ def _describe_votes(member: "CommitteeMember", needed: int) -> list[str]:
     ]
 
 
-def confirm_growth(membership: "Members", applicant: str | None, is_confirmed: bool) -> None:
+def confirm_growth(membership: Members, applicant: str | None, is_confirmed: bool) -> None:
     """Warn and ask for confirmation if one more member makes a fragile committee of two or three.
 
     Admitted applicants count as members. Raises Problem if the answer is no.
@@ -281,7 +281,7 @@ def leave(
     show(result, json, lambda: render_pairs([("left after position", result.position)]))
 
 
-def _confirm_shrinking(membership: "Members", me: str, is_confirmed: bool) -> None:
+def _confirm_shrinking(membership: Members, me: str, is_confirmed: bool) -> None:
     """Warn and ask for confirmation if leaving makes the committee too small.
 
     Raises Problem on no.

@@ -125,7 +125,7 @@ def show_stake(
         hint_next("--cursor", facts.next, json)
 
 
-def _render_facts(page: "StakeFacts") -> list[str]:
+def _render_facts(page: StakeFacts) -> list[str]:
     head = ("position", "fact", "moves", "certified by")
     rows = [
         (
@@ -143,7 +143,7 @@ def _render_facts(page: "StakeFacts") -> list[str]:
     return render_table(head, rows) if rows else ["no facts"]
 
 
-def _render_crossings(listing: "Crossings") -> list[str]:
+def _render_crossings(listing: Crossings) -> list[str]:
     """Format the bridges to other committees, and the pending transfers over them."""
     lines: list[str] = []
     if listing.borders:
@@ -265,7 +265,7 @@ def _read_amount(text: str) -> int:
 
 
 def _transfer_between_committees(
-    client: "NodeClient", to: str, amount: int, to_committee: str, wait_ms: int, json: bool
+    client: NodeClient, to: str, amount: int, to_committee: str, wait_ms: int, json: bool
 ) -> None:
     """Send credits to another committee, and print their progress until they have arrived."""
     import time
@@ -352,6 +352,6 @@ def unbond(
     show(executed, json, lambda: render_pairs(pairs))
 
 
-def count_leaving(account: "Account") -> int:
+def count_leaving(account: Account) -> int:
     """The credits that the account is withdrawing from its bond."""
     return sum(unbonding.amount for unbonding in account.unbondings)

@@ -61,7 +61,7 @@ def status(
     hint_partners(upgrades, json)
 
 
-def hint_partners(upgrades: "Upgrades", as_json: bool) -> None:
+def hint_partners(upgrades: Upgrades, as_json: bool) -> None:
     """Name the partners that a switch to the newest rules would, or might, shut out."""
     if upgrades.too_old:
         names = name_peers(", ".join(upgrades.too_old))
@@ -120,13 +120,13 @@ def consent(
     hint("see `econode upgrade status`", json)
 
 
-def _find_epoch(upgrades: "Upgrades") -> int | None:
+def _find_epoch(upgrades: Upgrades) -> int | None:
     return next(
         version.epoch for version in upgrades.versions if version.semantics == upgrades.semantics
     )
 
 
-def _describe_since(version: "Version") -> str:
+def _describe_since(version: Version) -> str:
     if version.epoch is None:
         return "not yet"
     where = "" if version.position is None else f", after position {version.position}"

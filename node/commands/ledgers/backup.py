@@ -184,7 +184,7 @@ def restore(
 
 
 def _restore_key(
-    home: "Home", key: Path | None, partner: str | None, genesis: Path | None, json: bool
+    home: Home, key: Path | None, partner: str | None, genesis: Path | None, json: bool
 ) -> None:
     source = genesis if partner is None else partner
     if key is None or source is None or (partner is not None and genesis is not None):
@@ -226,7 +226,7 @@ def _hint_start(json: bool, *, is_current: bool) -> None:
 
 
 def _show_restored(
-    manifest: "Manifest", node_home: "Home", votes_are_current: bool, json: bool
+    manifest: Manifest, node_home: Home, votes_are_current: bool, json: bool
 ) -> None:
     document = _describe(manifest) | {
         "home": str(node_home.path),
@@ -330,7 +330,7 @@ def _is_key_encrypted(path: Path) -> bool:
     return is_sealed(read_text(path, SMALL_FILE_BYTES_MAX))
 
 
-def _describe(manifest: "Manifest") -> dict[str, Any]:
+def _describe(manifest: Manifest) -> dict[str, Any]:
     return {
         "peer_id": manifest.peer_id,
         "network": manifest.network,

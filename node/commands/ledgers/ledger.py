@@ -7,7 +7,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -42,7 +42,6 @@ CERTIFIED_S_MAX = 3.0
 CERTIFIED_POLL_S = 0.05
 _DETAIL_CHARS_MAX = 160
 
-T = TypeVar("T")
 
 app = make_app("Read and check this node's ledger.")
 
@@ -78,7 +77,7 @@ def log(
         hint_next("--from", page.next, json)
 
 
-def _render(page: "LogPage") -> list[str]:
+def _render(page: LogPage) -> list[str]:
     lines = []
     gaps = list(page.not_held)
     for entry in page.entries:
@@ -90,7 +89,7 @@ def _render(page: "LogPage") -> list[str]:
     return lines + list(map(_describe_gap, gaps))
 
 
-def _describe_gap(gap: "Gap") -> str:
+def _describe_gap(gap: Gap) -> str:
     return f"{gap.start} to {gap.end}  not held: the log continues after the certified state there"
 
 
@@ -170,7 +169,7 @@ def prove(
     hint_check("ledger verify --light", out, home, json)
 
 
-def wait_certified(make: Callable[[], T], seconds_max: float) -> T:
+def wait_certified[T](make: Callable[[], T], seconds_max: float) -> T:
     """Retry `make` while it raises `not-certified`, for at most `seconds_max`.
 
     A running node stores the members' signatures for a batch a moment after the batch itself.
@@ -301,7 +300,7 @@ def _verify_ledger(home: Path | None, json: bool) -> None:
     _show_report(report, "move it away and start: the node fetches it again from its peers", json)
 
 
-def _show_report(report: "Report", damage_remedy: str, json: bool) -> None:
+def _show_report(report: Report, damage_remedy: str, json: bool) -> None:
     from node.ledger.replay import OTHER_RULES_REMEDY
 
     document = report.describe()

@@ -162,7 +162,7 @@ def verify(
     show(proven, json, lambda: _render(proven, trusted.committee))
 
 
-def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
+def _render_receipt(receipt: Receipt, checked: Checked) -> list[str]:
     from identity.keys import compute_peer_id
 
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", "a graph of tasks")]
@@ -177,7 +177,7 @@ def _render_receipt(receipt: "Receipt", checked: "Checked") -> list[str]:
     return [*render_pairs(pairs), *render_table(("step", "task", "input", "output", "paid"), rows)]
 
 
-def _describe_poll(proven: "Proven") -> list[tuple[str, object]]:
+def _describe_poll(proven: Proven) -> list[tuple[str, object]]:
     (fact,) = proven.facts
     options = fact["terms"]["options"]
     winner = fact["winner"]
@@ -193,7 +193,7 @@ def _describe_poll(proven: "Proven") -> list[tuple[str, object]]:
     ]
 
 
-def _describe_cell(proven: "Proven") -> list[tuple[str, object]]:
+def _describe_cell(proven: Proven) -> list[tuple[str, object]]:
     if not proven.facts or proven.facts[0]["kind"] == "cell_ended":
         return [("cell", "there is none")]
     (fact,) = proven.facts
@@ -218,7 +218,7 @@ def _describe_checks(facts: dict[str, Any]) -> str:
     return "none that this proof shows: it proves what was delivered, not that it is right"
 
 
-def _render(proven: "Proven", main: bytes) -> list[str]:
+def _render(proven: Proven, main: bytes) -> list[str]:
     signed = f"{proven.signers} of {len(proven.members)} members of epoch {proven.epoch}"
     pairs: list[tuple[str, object]] = [("proof", "sound"), ("about", proven.about)]
     if proven.id:

@@ -59,7 +59,7 @@ def resume(
     show(recovery, json, lambda: render_pairs([("goes on after position", recovery.position)]))
 
 
-def _describe_risk(recovery: "Recovery") -> str:
+def _describe_risk(recovery: Recovery) -> str:
     from node.features.ledger.recovery.schemas import describe_awaited
 
     holders = [describe_awaited(peer) for peer in recovery.awaited]
@@ -117,7 +117,7 @@ def rejoin(yes: YesOption = False, home: HomeOption = None, json: JsonOption = F
     )
 
 
-def _render_loss(loss: "Loss") -> list[str]:
+def _render_loss(loss: Loss) -> list[str]:
     rows = [
         (payment.position, tell_day(payment.time_ms), payment.payer, payment.payee, payment.amount)
         for payment in loss.payments[:_SHOWN_MAX]

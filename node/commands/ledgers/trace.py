@@ -86,7 +86,7 @@ def trace(
         raise typer.Exit(1)
 
 
-def _render(timeline: "Trace") -> list[str]:
+def _render(timeline: Trace) -> list[str]:
     has_several_ledgers = len(timeline.ledgers) > 1
     head = ["+ms", "entry", "fact", "about"] + (["held by"] if has_several_ledgers else [])
     rows = []

@@ -139,5 +139,5 @@ def _render_time(time_ms: int) -> str:
     """Format a time that a peer claims, which may be beyond the range of `datetime`."""
     try:
         return datetime.fromtimestamp(time_ms // 1000, UTC).isoformat()
-    except (OverflowError, ValueError, OSError):
+    except OverflowError, ValueError, OSError:
         return f"{time_ms} ms after 1970"

@@ -88,7 +88,7 @@ def top(
     show(reputation, json, lambda: _render_scores(reputation, standings))
 
 
-def _render_scores(reputation: Reputation, standings: Sequence["Standing"]) -> list[str]:
+def _render_scores(reputation: Reputation, standings: Sequence[Standing]) -> list[str]:
     summary = [("snapshot", reputation.snapshot), ("root", reputation.root)]
     lines = [*_tabulate("agent", reputation.scores), "", *render_pairs(summary)]
     if reputation.direct:
@@ -149,7 +149,7 @@ def explain(
 
 
 def _render_both(
-    explanation: Explanation, standings: Sequence["Standing"], direct: Sequence[Score]
+    explanation: Explanation, standings: Sequence[Standing], direct: Sequence[Score]
 ) -> list[str]:
     """The scores for direct work and for tasks. Without tasks, there is no second one to derive."""
     if not standings:

@@ -13,14 +13,14 @@ if TYPE_CHECKING:
 _PPM = 1_000_000
 
 
-def fetch_standings(client: "NodeClient", account: str | None = None) -> Sequence["Standing"]:
+def fetch_standings(client: NodeClient, account: str | None = None) -> Sequence[Standing]:
     """The standings of all accounts, or of one. Raises Problem."""
     from node.features.pooling.partners import routes
 
     return client.call(routes.STANDINGS, account=account).standings
 
 
-def render_standings(title: str, standings: Sequence["Standing"]) -> list[str]:
+def render_standings(title: str, standings: Sequence[Standing]) -> list[str]:
     rows = [
         (standing.peer_id, _describe_score(standing), _describe_bond(standing), standing.record)
         for standing in standings
@@ -28,7 +28,7 @@ def render_standings(title: str, standings: Sequence["Standing"]) -> list[str]:
     return render_table((title, "reputation", "bond", "record"), rows)
 
 
-def render_opinions(standing: "Standing", score: "Score | None") -> list[str]:
+def render_opinions(standing: Standing, score: Score | None) -> list[str]:
     """The sum behind the `score` for commands, functions and models; None if nothing weighs."""
     title = "commands, functions and models"
     if standing.score_ppm is None:
@@ -47,7 +47,7 @@ def render_opinions(standing: "Standing", score: "Score | None") -> list[str]:
     return [f"{title}: {standing.record}", *(f"  {line}" for line in lines)]
 
 
-def _describe_score(standing: "Standing") -> str:
+def _describe_score(standing: Standing) -> str:
     parts = ["banned"] * standing.banned + ["avoided"] * standing.avoided + ["new"] * standing.new
     if standing.score_ppm is not None:
         parts.append(_format_score(standing.score_ppm))
@@ -60,7 +60,7 @@ def _format_score(score_ppm: int) -> str:
     return f"{100 * score_ppm / _PPM:.0f} %"
 
 
-def _describe_bond(standing: "Standing") -> str:
+def _describe_bond(standing: Standing) -> str:
     if standing.bonded is None:
         return "not known"
     return f"{standing.bonded:,} credits" if standing.bonded else "none"

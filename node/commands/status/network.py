@@ -81,7 +81,7 @@ def status(
     show(state, json, lambda: render_pairs(rows))
 
 
-def _list_troubles(state: "Status") -> list[tuple[str, str]]:
+def _list_troubles(state: Status) -> list[tuple[str, str]]:
     rows = [("halted", tell_halt(halt)) for halt in state.halts]
     rows += [("warning", warning) for warning in state.warnings]
     rows += [("ALARM", alarm) for alarm in state.alarms]
@@ -90,7 +90,7 @@ def _list_troubles(state: "Status") -> list[tuple[str, str]]:
     return rows
 
 
-def _list_details(state: "Status", path: Path) -> list[tuple[str, str]]:
+def _list_details(state: Status, path: Path) -> list[tuple[str, str]]:
     faults = "it survives no fault" if state.f == 0 else f"it survives {state.f}"
     pairs = [
         ("peer", state.peer_id),
@@ -124,7 +124,7 @@ def _list_details(state: "Status", path: Path) -> list[tuple[str, str]]:
     return [*_list_calls(state), *own_rows, *pairs]
 
 
-def _list_sharing(state: "Status") -> list[tuple[str, str]]:
+def _list_sharing(state: Status) -> list[tuple[str, str]]:
     """The status rows on partners and sharing."""
     from node.commands.status.sharing_words import describe_state, list_partners
 
@@ -134,14 +134,14 @@ def _list_sharing(state: "Status") -> list[tuple[str, str]]:
     return partners
 
 
-def _list_calls(state: "Status") -> list[tuple[str, str]]:
+def _list_calls(state: Status) -> list[tuple[str, str]]:
     from node.commands.status.prepaid import list_call_rows
 
     partners = state.partners.partners if state.partners else ()
     return list_call_rows(state.prepaid, {partner.peer_id: partner.name for partner in partners})
 
 
-def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:
+def _list_models(models: ModelNames | None) -> list[tuple[str, str]]:
     """The status row on language models."""
     if models is None:
         return []
@@ -149,7 +149,7 @@ def _list_models(models: "ModelNames | None") -> list[tuple[str, str]]:
     return [("models", f"sells {sold}; can use {usable}")]
 
 
-def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
+def _list_trading(trading: Trading | None) -> list[tuple[str, str]]:
     """The status rows on whether trading works."""
     if trading is None:
         return []
@@ -158,7 +158,7 @@ def _list_trading(trading: "Trading | None") -> list[tuple[str, str]]:
     return [("trading", f"STOPPED: {trading.reason}"), ("to do", trading.remedy)]
 
 
-def _describe_reliance(reliance: "Reliance | None", me: str) -> str:
+def _describe_reliance(reliance: Reliance | None, me: str) -> str:
     """Name the nodes without which the network stops."""
     if reliance is None:
         return ""
@@ -169,7 +169,7 @@ def _describe_reliance(reliance: "Reliance | None", me: str) -> str:
 
 
 def _list_own(
-    own: "OwnTrade | None", offers: tuple[str, ...] | None, home: Path
+    own: OwnTrade | None, offers: tuple[str, ...] | None, home: Path
 ) -> list[tuple[str, str]]:
     """The status rows on credits, offers, work and disk."""
     import shutil

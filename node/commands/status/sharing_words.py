@@ -20,7 +20,7 @@ _REMEDIES = {
 """The command that resumes selling, by the first word of the reason why nothing is sold."""
 
 
-def describe_state(state: "SharingState") -> tuple[str, str]:
+def describe_state(state: SharingState) -> tuple[str, str]:
     if state.absence:
         # A node of a later release may give a reason that this command does not know.
         remedy = _REMEDIES.get(state.absence.split()[0], "see econode share --help")
@@ -30,7 +30,7 @@ def describe_state(state: "SharingState") -> tuple[str, str]:
     return "sharing", "off; to run others' commands and functions: econode share on"
 
 
-def describe_limits(state: "SharingState") -> list[tuple[str, str]]:
+def describe_limits(state: SharingState) -> list[tuple[str, str]]:
     priority = "normal; to put your own programs first: econode share --priority idle"
     return [
         (
@@ -49,7 +49,7 @@ def describe_limits(state: "SharingState") -> list[tuple[str, str]]:
     ]
 
 
-def _describe_links(listing: "PartnerList") -> str:
+def _describe_links(listing: PartnerList) -> str:
     parts = []
     for kind, label in (("direct", "direct to"), ("relayed", "through a relay to")):
         names = [
@@ -63,7 +63,7 @@ def _describe_links(listing: "PartnerList") -> str:
     return "; ".join(parts)
 
 
-def list_partners(listing: "PartnerList") -> list[tuple[str, str]]:
+def list_partners(listing: PartnerList) -> list[tuple[str, str]]:
     lines = []
     for partner in listing.partners[:_NAMED_MAX]:
         state = "online" if partner.online else "offline"

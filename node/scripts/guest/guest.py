@@ -244,7 +244,7 @@ def close(streams: list[Any], how: str) -> bool:
         try:
             if stream is not None and not getattr(stream, "closed", False):
                 getattr(stream, how)()
-        except (ValueError, AttributeError):  # detached, or never opened
+        except ValueError, AttributeError:  # detached, or never opened
             continue
         except Exception as error:  # a script's own class may raise anything
             os.write(2, f"{getattr(stream, 'name', 'a file')} is not whole: {error!r}\n".encode())

@@ -72,12 +72,12 @@ class Resource(Traversable):
     def is_dir(self) -> bool:
         return any(self.iterdir())
 
-    def iterdir(self) -> Iterator["Resource"]:
+    def iterdir(self) -> Iterator[Resource]:
         start = f"{self._path}/"
         found = (path.removeprefix(start) for path in FILES if path.startswith(start))
         return map(self.joinpath, sorted({path.partition("/")[0] for path in found}))
 
-    def joinpath(self, *names: Any) -> "Resource":
+    def joinpath(self, *names: Any) -> Resource:
         return Resource(os.path.join(self._path, *names))
 
     def read_bytes(self) -> bytes:
@@ -110,7 +110,7 @@ class Loader(TraversableResources):
     def get_code(self, _name: str = "") -> types.CodeType:
         return marshal.loads(FILES[self._path])
 
-    def get_resource_reader(self, _name: str) -> "Loader":
+    def get_resource_reader(self, _name: str) -> Loader:
         return self
 
     def files(self) -> Resource:

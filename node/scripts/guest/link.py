@@ -12,7 +12,6 @@ import sys
 import tempfile
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import TypeVar
 
 MAIN, LIBC, PYTHON, INIT = "env", "libc.so", "libpython3.14.so", "__init"
 MODULES = (
@@ -51,7 +50,6 @@ FUNCTION, TABLE, MEMORY, GLOBAL = range(4)
 END, CALL, LOCAL_GET, GLOBAL_GET, GLOBAL_SET = 0x0B, 0x10, 0x20, 0x23, 0x24
 CONST, ADD, SUB = 0x41, 0x6A, 0x6B
 HEAD = b"\0asm\1\0\0\0"
-T = TypeVar("T")
 Sections = dict[int, bytes]
 
 
@@ -89,7 +87,7 @@ class Reader:
         return source, name, self.data[start : self.at]
 
 
-def read_list(section: bytes, read: Callable[[Reader], T]) -> list[T]:
+def read_list[T](section: bytes, read: Callable[[Reader], T]) -> list[T]:
     reader = Reader(section)
     return [read(reader) for _ in range(reader.number())]
 

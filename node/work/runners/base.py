@@ -45,9 +45,9 @@ class RunnerContext:
     """Incremented whenever the limits or the priority change. A process keeps those that it started
     with, so one from an earlier generation must not be reused.
     """
-    runners: list["Runner"] = field(default_factory=list)
+    runners: list[Runner] = field(default_factory=list)
 
-    def find(self, spec: CapabilitySpec, skip: "Runner | None" = None) -> "Runner":
+    def find(self, spec: CapabilitySpec, skip: Runner | None = None) -> Runner:
         """The first runner, other than `skip`, that handles the capability."""
         return next(
             runner for runner in self.runners if runner is not skip and runner.handles(spec)

@@ -137,7 +137,7 @@ class Search:
             return best.finish(max(node.bound for node in stack) if stack else best.value)
         return best.finish(best.value)
 
-    def _seed_greedily(self, allowed: int, best: "_Incumbent") -> None:
+    def _seed_greedily(self, allowed: int, best: _Incumbent) -> None:
         """Seed `best` with greedy allocations. Each entry in turn is taken first, and the rest is
         filled by value density, and again by share in the relaxation. Raises WorkExhausted.
         """
@@ -160,7 +160,7 @@ class Search:
         self._add_cuts(self.root, rounds)
         self.is_cut = True
 
-    def _prune_or_branch(self, stack: list[Node], best: "_Incumbent") -> None:
+    def _prune_or_branch(self, stack: list[Node], best: _Incumbent) -> None:
         """Prune the last node, or replace it by its two children."""
         node = stack[-1]
         if node.bound < best.wanted or self._tighten_node(node, best, ENUMERATED_MAX):
@@ -188,7 +188,7 @@ class Search:
             )
         )
 
-    def _tighten_node(self, node: Node, best: "_Incumbent", enumerated_max: int) -> bool:
+    def _tighten_node(self, node: Node, best: _Incumbent, enumerated_max: int) -> bool:
         """Tighten a node's bound, and drop the entries that cannot improve on `best`. Returns True
         if the node is finished and needs no branching.
         """
@@ -224,7 +224,7 @@ class Search:
         return [(j, share) for j, share in solution if self.problem.conflicts[j] & support]
 
     def _round_solution(
-        self, node: Node, solution: Sequence[tuple[int, int]], best: "_Incumbent"
+        self, node: Node, solution: Sequence[tuple[int, int]], best: _Incumbent
     ) -> None:
         """Round the relaxation to an allocation, largest shares first, and offer that to `best`."""
         allowed = 0
@@ -235,7 +235,7 @@ class Search:
         order = (*(j for j, _ in shares), *self.order)
         best.offer([*node.taken, *greedy.fill(self.problem, order, allowed)])
 
-    def _enumerate(self, node: Node, best: "_Incumbent", branches_max: int) -> bool:
+    def _enumerate(self, node: Node, best: _Incumbent, branches_max: int) -> bool:
         """Try all allocations of a node that could beat `best`. Returns False if it gave up after
         `branches_max` branches.
         """

@@ -60,7 +60,7 @@ class Tableau:
         self.cliques: list[int] = []
         """The bit mask of the entries in each row, indexed by the number of the row's slack."""
 
-    def copy(self) -> "Tableau":
+    def copy(self) -> Tableau:
         clone = Tableau(self.work)
         clone.scale = self.scale
         clone.cliques = list(self.cliques)

@@ -7,7 +7,6 @@ nobody, so only the inventories show whose bids must still be ordered.
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeVar
 
 from crdt.facts.auctions import AuctionBegan, AuctionCancelled, AuctionPhase, AuctionTerms
 from protocols.auction.commit_reveal import may_close
@@ -175,10 +174,8 @@ def remove_auction(books: Books, auction: Auction) -> None:
 
 # --- operations of participants ----------------------------------------------------------------
 
-Item = TypeVar("Item")
 
-
-def speak(
+def speak[Item](
     books: Books,
     signer: bytes,
     id_: bytes,

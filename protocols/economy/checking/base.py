@@ -23,8 +23,8 @@ class Checking:
     """A way of checking a result. It has no state. By default nobody runs the task again."""
 
     name: str
-    sealing: "DutyKind" = "work"
-    opening: "DutyKind" = "reveal_work"
+    sealing: DutyKind = "work"
+    opening: DutyKind = "reveal_work"
     """The duty kinds (awaited actions) by which a checker commits to its verdict and reveals it."""
     draws_members, draws_workers = True, False
     """Whether members, and whether other sellers, may be checkers. If others may, a wrong result is
@@ -106,42 +106,42 @@ class Checking:
         """The least bond with which a wrong result is an expected loss for the seller."""
         return 0
 
-    def compute_withholding(self, rules: Parameters, task: "Task") -> tuple[int, int]:
+    def compute_withholding(self, rules: Parameters, task: Task) -> tuple[int, int]:
         """The fine of a seller that does not deliver its output, and the share of its deposit that
         burns, in parts per million."""
         return 0, rules.timeout_slash_ppm
 
-    def can_decide(self, books: "Books", task: "Task") -> bool:
+    def can_decide(self, books: Books, task: Task) -> bool:
         """Whether the committed verdicts may suffice for a decision, without the missing ones."""
         committed = [
             key for key in task.verifiers if key in task.works and task.works[key].commitment
         ]
         return len(committed) > task.terms.panel // 2
 
-    def has_rival_outputs(self, task: "Task") -> bool:
+    def has_rival_outputs(self, task: Task) -> bool:
         """Whether parties have revealed different outputs for the whole task."""
         works = task.works.values()
         return (
             len({(work.output, work.output_bytes) for work in works if work.output is not None}) > 1
         )
 
-    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+    def list_run(self, task: Task, salt: bytes) -> list[int]:
         """The numbers of the items that a checker with this secret runs now, ascending."""
         return list(range(task.items))
 
-    def is_recheck(self, task: "Task") -> bool:
+    def is_recheck(self, task: Task) -> bool:
         """Whether checkers now reveal all results that they ran, instead of proving one."""
         return False
 
     def read_check(
-        self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
+        self, task: Task, signer: bytes, item: SampleOpening, sample: list[int]
     ) -> sampling.Check | None:
         """The verdict in a revealed sample; None if the digests alone decide. Raises Refused."""
         if item.comparison is not UNSET:
             raise Refused("item_not_proven")
         return None
 
-    def explain_wait(self, task: "Task") -> str:
+    def explain_wait(self, task: Task) -> str:
         """A message for the buyer that says what the task waits for after the seller has
         finished."""
         return "its result waits for its checks"

@@ -33,7 +33,7 @@ class Exact(Checking):
             return 0
         return 2 * budget * rules.awards_active_max * PPM // terms.audit_ppm + 1
 
-    def can_decide(self, books: "Books", task: "Task") -> bool:
+    def can_decide(self, books: Books, task: Task) -> bool:
         committed = [key for key, work in task.works.items() if work.commitment is not None]
         members = [
             key for key in committed if books.committee.is_member(key) and not books.is_banned(key)

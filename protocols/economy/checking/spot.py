@@ -43,22 +43,22 @@ class SpotByMembers(Exact):
         """The bond for one task; `tasks/spot_bonds.py` adds up the tasks that a seller holds."""
         return sampling.compute_bond_at_risk(rules, budget, terms.items or 1)
 
-    def compute_withholding(self, rules: Parameters, task: "Task") -> tuple[int, int]:
+    def compute_withholding(self, rules: Parameters, task: Task) -> tuple[int, int]:
         """Not delivering costs as much as a lie. Otherwise a liar would deliver only when the
         checkers seem to have missed the lie.
         """
         return sampling.compute_spot_fine(task.price, task.items), rules.timeout_slash_ppm
 
-    def has_rival_outputs(self, task: "Task") -> bool:
+    def has_rival_outputs(self, task: Task) -> bool:
         return False
 
-    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+    def list_run(self, task: Task, salt: bytes) -> list[int]:
         return list(task.spot.disputed) or sampling.list_sample(salt, task.items)
 
-    def is_recheck(self, task: "Task") -> bool:
+    def is_recheck(self, task: Task) -> bool:
         return bool(task.spot.disputed)
 
-    def explain_wait(self, task: "Task") -> str:
+    def explain_wait(self, task: Task) -> str:
         if task.spot.disputed or task.stage == "acceptance":
             return "a spot check differs from its result, and that input is run again"
         return "its result waits for spot checks"
@@ -82,7 +82,7 @@ class SpotByWorkers(SpotByMembers):
     def count_first(self, missing: int) -> int:
         return sampling.WORKERS_DRAWN
 
-    def can_decide(self, books: "Books", task: "Task") -> bool:
+    def can_decide(self, books: Books, task: Task) -> bool:
         return any(
             party != task.executor and work.commitment is not None
             for party, work in task.works.items()

@@ -43,17 +43,17 @@ class SpotWithinTolerance(SpotByWorkers):
     def count_first(self, missing: int) -> int:
         return min(missing, sampling.WORKERS_DRAWN)
 
-    def compute_withholding(self, rules: Parameters, task: "Task") -> tuple[int, int]:
+    def compute_withholding(self, rules: Parameters, task: Task) -> tuple[int, int]:
         """No fine: the buyer's code may have made the output too large to deliver."""
         return 0, 0
 
-    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+    def list_run(self, task: Task, salt: bytes) -> list[int]:
         if task.spot.disputed:
             return [number for number in decode_item_set(task.spot.rechecks) if number < task.items]
         return sampling.list_sample(salt, task.items)
 
     def read_check(
-        self, task: "Task", signer: bytes, item: SampleOpening, sample: list[int]
+        self, task: Task, signer: bytes, item: SampleOpening, sample: list[int]
     ) -> Check:
         comparison = item.comparison or Comparison()
         compared = item.compared
@@ -93,7 +93,7 @@ class SpotWithinTolerance(SpotByWorkers):
         proven = (compared.item, compared.found) if compared else (0, b"")
         return Check(signer, state, len(sample), *item_sets, *proven, comparison.found_bytes, group)
 
-    def explain_wait(self, task: "Task") -> str:
+    def explain_wait(self, task: Task) -> str:
         if task.stage == "acceptance":
             return "its result is compared with a verifier's, within the tolerance"
         if task.spot.disputed:
@@ -105,12 +105,12 @@ class AllWithinTolerance(SpotWithinTolerance):
     name = "all_within_tolerance"
     compute_runs_fee = Checking.compute_runs_fee
 
-    def list_run(self, task: "Task", salt: bytes) -> list[int]:
+    def list_run(self, task: Task, salt: bytes) -> list[int]:
         if task.spot.disputed:
             return super().list_run(task, salt)
         return list(range(task.items))
 
 
-def list_dissents(task: "Task") -> list[Check]:
+def list_dissents(task: Task) -> list[Check]:
     """The checks whose checkers say that their proven item differs."""
     return [check for check in task.spot.checks if check.state == "differs"]

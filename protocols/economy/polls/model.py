@@ -75,7 +75,7 @@ def is_valid(ballot: Ballot, committee: Committee, poll: Poll) -> bool:
     parts = ballot.voter, poll.id + bytes([ballot.choice]), ballot.signature
     try:
         envelope.rebuild(_make_signing_context(committee), *parts).check(committee.network)
-    except (InvalidBytes, InvalidKey):
+    except InvalidBytes, InvalidKey:
         return False
     return ballot.choice < len(poll.terms.options)
 

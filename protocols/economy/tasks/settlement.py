@@ -47,11 +47,11 @@ class Verdict:
     slash_ppm: int = 0
     burns_bonus: bool = False
 
-    def degrade(self, rules: Parameters) -> "Verdict":
+    def degrade(self, rules: Parameters) -> Verdict:
         """The same result graded poor, and paid in part."""
         return Verdict("poor", paid_ppm=rules.poor_pay_ppm, slash_ppm=rules.failure_slash_ppm)
 
-    def dispute(self, paid_ppm: int) -> "Verdict":
+    def dispute(self, paid_ppm: int) -> Verdict:
         """The verdict if the buyer pays only `paid_ppm`, without proof of a fault. The rest of the
         price burns, and the seller keeps its deposit. An excellent result's bonus burns too, so
         that the buyer saves nothing by disputing."""

@@ -14,7 +14,6 @@ from msgspec.structs import asdict
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.live_files import find_paths
 from econode import commands
 from econode.exec.describe.interfaces import list_offered
 from econode.exec.describe.option import Interface
@@ -224,7 +223,7 @@ def test_an_uploaded_command_starts_from_the_changes_of_those_before_it(lab, use
         assert order(other, "true", after=first["id"])["status"] == 403
         assert "for this `project`" in order(api, "true", after=first["id"], project="b")["detail"]
         wait_until(
-            lambda: find_paths(lab.folder, "seller/commands/*/checkouts/*/starts.txt"), "it", 60
+            lambda: sorted(lab.folder.glob("seller/commands/*/checkouts/*/starts.txt")), "it", 60
         )
         user.open_gate()
         assert finish(api, third["id"]) == (0, "1\n2\n1\n2\n")

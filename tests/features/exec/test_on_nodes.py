@@ -22,7 +22,7 @@ import pytest
 
 import econode
 from devnet.bench.jobs.lab import Lab
-from devnet.live_files import find_paths, read_files
+from devnet.live_files import read_files
 from devnet.processes import stop_all
 from econode.client.transport import finish
 from econode.machine.machine_size import read_memory_bytes
@@ -84,7 +84,7 @@ class User:
         return process
 
     def open_gate(self):
-        marks = find_paths(self.lab.folder, "seller/commands/*/checkouts/*/starts.txt")
+        marks = sorted(self.lab.folder.glob("seller/commands/*/checkouts/*/starts.txt"))
         max(marks, key=lambda path: path.stat().st_ctime).with_name("gate").touch()
 
     def read_job(self):
@@ -313,7 +313,7 @@ def test_a_job_that_its_owner_ends_is_cancelled(user, options, number):
     options += "--on", user.lab.peer_ids["seller"]
     process = user.start("exec", "-y", *options, "--", "sh", "-c", script, mark, "{}")
     wait_until(
-        lambda: find_paths(user.lab.folder, f"seller/commands/**/ready-{mark}"), "it runs", 60
+        lambda: sorted(user.lab.folder.glob(f"seller/commands/**/ready-{mark}")), "it runs", 60
     )
     process.send_signal(number)
     wait_until(lambda: user.read_job()["state"] != "running", "it ends", 30)
@@ -324,7 +324,7 @@ def test_ctrl_c_in_a_terminal_is_no_failure_after_a_restart_of_the_own_node(lab,
     outer, inner = terminal
     script = "import time; open('awaits-key', 'w'); time.sleep(999)"
     process = user.start("exec", "-yt", "python", "-c", script, stdin=inner, stdout=inner)
-    wait_until(lambda: find_paths(lab.folder, "seller/commands/**/awaits-key"), "it runs", 60)
+    wait_until(lambda: sorted(lab.folder.glob("seller/commands/**/awaits-key")), "it runs", 60)
     wait_until(lambda: not termios.tcgetattr(inner)[3] & termios.ISIG, "keys are passed on", 60)
     stop_all([lab.nodes["buyer"]])
     lab.start("buyer")
@@ -517,9 +517,11 @@ def test_a_chain_at_one_seller_runs_while_the_buyer_is_off(lab, user):
     last = user.sh("cat second.csv >>third.csv; touch ended", "--detach", "--after", out.strip())[0]
     assert (user.read_job()["chain"], user.read_job()["after"][:12]) == ("waiting", out.strip())
     lab.nodes["buyer"].kill()
-    wait_until(lambda: find_paths(lab.folder, "seller/commands/*/checkouts/*/starts.txt"), "it", 60)
+    wait_until(lambda: any(lab.folder.glob("seller/commands/*/checkouts/*/starts.txt")), "it", 60)
     user.open_gate()
-    wait_until(lambda: find_paths(lab.folder, "seller/commands/*/checkouts/*/ended"), "the end", 60)
+    wait_until(
+        lambda: sorted(lab.folder.glob("seller/commands/*/checkouts/*/ended")), "the end", 60
+    )
     lab.start("buyer")
     lab.wait_trading("buyer")
     user.type("job", "wait", last.strip())

@@ -71,7 +71,7 @@ class Seller:
         self.admission.resize(Resources(cores=4, gpus=len(self.states)), self._list_names())
 
     async def _examine(self, scratch, in_use):
-        return Cards(tuple(map(Card, "01", self.uuids, self.states)))
+        return Cards(tuple(map(Card, "01", self.uuids, self.states, strict=False)))
 
     async def set_cards(self, *states, uuids="ab"):
         self.states, self.uuids = states, uuids

@@ -13,6 +13,7 @@ from econode import work
 from econode.client.transport import finish
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.tasks import hurrier
+from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.service import TaskService
 from protocols.economy.operations.operation import OpenTasks, Operation
 from protocols.step import Executed
@@ -38,7 +39,8 @@ class Market(Crowd):
         )
         self.place.node.home = SimpleNamespace(path=Path())
         self.place.node.avoided = frozenset()
-        self.place.services = {Jobs: Jobs(self.place.node)}
+        agreements = SimpleNamespace(exclude_unlisted=lambda capability, terms: terms)
+        self.place.services = {Jobs: Jobs(self.place.node), TaskAgreements: agreements}
         self.hurrier, self.on_facts = hurrier.Hurrier(self.place), self.note
         self.open(1, terms=TaskTerms(check_fee=1))
         self.finish()

@@ -12,7 +12,6 @@ import pytest
 import trio
 from trio.testing import MockClock
 
-from devnet.live_files import find_paths
 from node.machine.turn import Turn
 from tests.features.native.seller import SPEC, needs_landlock, read_result, selling
 from tests.waiting import until
@@ -61,7 +60,7 @@ async def run_turn(seller, turn, outcomes):
 
 
 def list_marks(seller):
-    return find_paths(seller.home, "native/runs/*/*/*.pid")
+    return sorted(seller.home.glob("native/runs/*/*/*.pid"))
 
 
 async def freeze(seller, turn):

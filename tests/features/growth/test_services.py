@@ -134,7 +134,7 @@ class Node:
 
 @pytest.fixture(autouse=True)
 def specs(monkeypatch):
-    async def make_specs(place, wanted):
+    async def make_specs(place, wanted, has_budget=False):
         return [TaskSpec(CAPABILITY.id, bytes(32), 1, BUDGET, 3_600_000, TaskTerms())]
 
     monkeypatch.setattr(chooser, "make_specs", make_specs)

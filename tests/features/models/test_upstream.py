@@ -47,6 +47,6 @@ async def test_a_request_of_any_depth_is_answered_or_rejected():
         try:
             await ask(TokenMeter(join_request("chat/completions", body)), TEXT + STOP)
             ends.add("answered")
-        except (CallFailed, InvalidBytes):
+        except CallFailed, InvalidBytes:
             ends.add("rejected")
     assert ends == {"answered", "rejected"}

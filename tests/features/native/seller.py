@@ -11,7 +11,6 @@ import cloudpickle
 import pytest
 import trio
 
-from devnet.live_files import find_paths
 from econode import values
 from econode.formats.file_list import NamedFile, decode_with_files, encode_with_files
 from econode.machine.environments import Lock, Package, make_lock
@@ -87,7 +86,7 @@ class Seller:
 
     def list_environments(self) -> set[str]:
         """The packages that are installed, beside cloudpickle."""
-        return {path.stem for path in find_paths(self.home, "native/environments/*/packages/*.py")}
+        return {path.stem for path in sorted(self.home.glob("native/environments/*/packages/*.py"))}
 
     def read_log(self) -> str:
         return self.executor.logs.get(b"task").errors.read(0)[1].decode()

@@ -14,7 +14,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from devnet.live_files import find_paths
 from node.containers.spec import Grants, Mount
 from node.features.pooling.exec.seller.function_sandbox import FunctionContainers
 from node.work.runners.native import find_native
@@ -99,7 +98,7 @@ async def test_a_grant_holds_until_the_owner_withdraws_it(tmp_path):
         return os.path.exists("/shared/models/weights")
 
     async def withdraw():
-        await until(lambda: find_paths(seller.home, "native/runs/*/work/began"))
+        await until(lambda: sorted(seller.home.glob("native/runs/*/work/began")))
         seller.grants = Grants()
 
     (tmp_path / "models").mkdir()

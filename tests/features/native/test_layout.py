@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from devnet.live_files import find_paths
 from econode import values
 from econode.formats.file_list import InvalidFileList, decode_with_files
 from econode.formats.folder_listing import (
@@ -95,7 +94,7 @@ async def test_no_call_sees_the_changes_of_the_last_or_misleads_the_node(tmp_pat
         sent = {"data/a.txt": b"a", "data/b.txt": b"bb"}
         found = [await run(seller, read_and_wreck, sent) for _ in range(3)]
         assert found == [(RETURNED, ([".shared", *LISTING], "a"))] * 3
-        assert not find_paths(seller.home, "native/runs/*/shared/*.txt")
+        assert not sorted(seller.home.glob("native/runs/*/shared/*.txt"))
 
 
 async def test_only_the_functions_own_use_of_the_disk_counts(tmp_path):

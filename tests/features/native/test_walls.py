@@ -40,7 +40,7 @@ def list_successes(attempts):
     for name, attempt in attempts.items():
         try:
             attempt()
-        except (OSError, ValueError):
+        except OSError, ValueError:
             continue
         done.append(name)
     return done
@@ -198,7 +198,7 @@ async def test_other_processes_are_out_of_reach(tmp_path, monkeypatch):
             "limit": lambda: resource.prlimit(pid, files, (8, 8)),
             "own limit": lambda: resource.setrlimit(files, (8, 8)),
             "priority": lambda: os.setpriority(os.PRIO_PROCESS, pid, 19),
-            "hidden memory": lambda: os.memfd_create("x"),
+            "hidden memory": lambda: os.close(ctypes.CDLL(None).memfd_create(b"x", 0)),
         }
         stays = ctypes.CDLL(None).prctl(1, 0, 0, 0, 0)  # would let it outlive the node
         is_root = 0 in (os.getuid(), os.geteuid())
@@ -625,7 +625,7 @@ def test_a_sandbox_ends_with_a_killed_node(tmp_path):
     def is_gone(pid):
         try:
             return Path(f"/proc/{pid}/stat").read_text().split(") ")[1][0] == "Z"
-        except (FileNotFoundError, ProcessLookupError):
+        except FileNotFoundError, ProcessLookupError:
             return True
 
     done = subprocess.run([sys.executable, "-c", KILLED, tmp_path], cwd=ROOT, capture_output=True)

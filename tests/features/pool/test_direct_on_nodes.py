@@ -439,6 +439,9 @@ def third(lab):
     line = lab.type("seller", "invite")["line"]
     lab.type("third", "join", line, "--share", "--no-start", "--listen", make_address())
     lab.start("third", "up")
+    lab.wait_trading("third")
+    for name in ("buyer", "third"):
+        lab.allow_all(name)
     lab.wait(
         "buyer", lambda x: sum(y["slots"] > 0 for y in list_sellers(x).values()) == 2, "see it"
     )

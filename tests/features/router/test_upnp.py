@@ -54,7 +54,7 @@ async def test_no_other_host_than_the_gateway_is_asked(nursery):
         (OK + "x" * (upnp.ANSWER_BYTES_MAX * 8), "longer than"),
         (describe("/more", upnp.DESCRIPTIONS_MAX), "more than"),
         (describe("/more"), "no service that opens ports"),
-        (OK + '<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "EntitiesForbidden"),
+        (OK + '<!DOCTYPE a [<!ENTITY b "c">]><a>&b;</a>', "UpnpXmlContentError"),
         (OK + "<root", "not valid UPnP"),
         ("no HTTP\r\n\r\n", "not valid UPnP"),
     ],

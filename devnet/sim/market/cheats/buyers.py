@@ -30,7 +30,7 @@ class SilentBuyer(Cheat):
         is_forward = view.terms.direction == "forward"
         return (BundleBid(b"\x00", view.terms.cap if is_forward else 1),)
 
-    def opens(self, world: "MarketWorld", view: AuctionView) -> bool:
+    def opens(self, world: MarketWorld, view: AuctionView) -> bool:
         return False
 
 
@@ -47,7 +47,7 @@ class SellersShill(Cheat):
             return ()
         return (BundleBid(b"\x00", self.scale * (LIMIT + 45 * (1 + int(self.name[1:])))),)
 
-    def opens(self, world: "MarketWorld", view: AuctionView) -> bool:
+    def opens(self, world: MarketWorld, view: AuctionView) -> bool:
         friends = self.friends(world)
         rivals = [
             body.bundles[0].price
@@ -62,7 +62,7 @@ class EnglishSniper(Cheat):
     """Bids so late in an English auction that nobody could respond if the deadline were not
     extended."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in bodies:
             view = world.state.get_auction(body.auction) if isinstance(body, PlaceBid) else None

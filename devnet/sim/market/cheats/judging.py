@@ -32,18 +32,16 @@ class Miser(Cheat):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return keeps_stalling(world, duty)
 
-    def list_holders(self, world: "MarketWorld", output: Output) -> list[bytes]:
+    def list_holders(self, world: MarketWorld, output: Output) -> list[bytes]:
         return [self.key] if world.state.committee.is_member(self.key) else []
 
-    def gather_receipts(
-        self, world: "MarketWorld", duty: Duty, output: Output
-    ) -> tuple[bytes, ...]:
+    def gather_receipts(self, world: MarketWorld, duty: Duty, output: Output) -> tuple[bytes, ...]:
         task = world.state.books.tasks[duty.task]
         if not (task.rules.delivered_files and task.checking.is_unchecked):
             return super().gather_receipts(world, duty, output)
@@ -57,29 +55,29 @@ class JunkDealer(Cheat):
 
     minds_load = False
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         return Output(b"\x04" * 32, OUTPUT_BYTES)
 
 
 class Rejecter(Cheat):
     """A buyer that pays nothing for any result."""
 
-    def answer(self, world: "MarketWorld", duty: Duty) -> int | None:
+    def answer(self, world: MarketWorld, duty: Duty) -> int | None:
         return 0
 
 
 class Miserly(Cheat):
-    def answer(self, world: "MarketWorld", duty: Duty) -> int | None:
+    def answer(self, world: MarketWorld, duty: Duty) -> int | None:
         return 10_000
 
 
 class LateCanceller(Cheat):
     """A buyer that cancels its task once the seller has worked for a while."""
 
-    def act(self, world: "MarketWorld") -> None:
+    def act(self, world: MarketWorld) -> None:
         super().act(world)
         for task in world.state.tasks():
             if task.requester != self.key or task.stage != "lease":
@@ -97,14 +95,14 @@ class HarshJudge(Cheat):
     is auctioned again.
     """
 
-    def judge(self, world: "MarketWorld", duty: Duty) -> int:
+    def judge(self, world: MarketWorld, duty: Duty) -> int:
         return 0
 
 
 class LazyJudge(Cheat):
     """Gives the usual score without looking at any result."""
 
-    def judge(self, world: "MarketWorld", duty: Duty) -> int:
+    def judge(self, world: MarketWorld, duty: Duty) -> int:
         return GOOD_SCORE
 
 
@@ -114,7 +112,7 @@ class FriendlyJudge(CoverBidder):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return None
 
-    def judge(self, world: "MarketWorld", duty: Duty) -> int:
+    def judge(self, world: MarketWorld, duty: Duty) -> int:
         task = world.state.get_task(duty.task)
         is_friend = task is not None and task.executor in self.friends(world)
         return 100 if is_friend else GOOD_SCORE

@@ -25,28 +25,28 @@ if TYPE_CHECKING:
 class StingyPayer(Cheat):
     """Pays the smallest possible amount for every delivery."""
 
-    def receive(self, world: "MarketWorld", auction: bytes, winner: bytes) -> int | None:
+    def receive(self, world: MarketWorld, auction: bytes, winner: bytes) -> int | None:
         return 1
 
 
 class KeepingSeller(Cheat):
     """Sells, but never delivers."""
 
-    def deliver(self, world: "MarketWorld", view: AuctionView, winner: bytes) -> Deliver | None:
+    def deliver(self, world: MarketWorld, view: AuctionView, winner: bytes) -> Deliver | None:
         return None
 
 
 class RubbishSeller(Cheat):
     """Delivers something else than it sold."""
 
-    def deliver(self, world: "MarketWorld", view: AuctionView, winner: bytes) -> Deliver | None:
+    def deliver(self, world: MarketWorld, view: AuctionView, winner: bytes) -> Deliver | None:
         return Deliver(view.auction, winner, b"\x05" * 32, "as described")
 
 
 class FickleOpener(Cheat):
     """Cancels its auctions whenever it can, or tries to."""
 
-    def act(self, world: "MarketWorld") -> None:
+    def act(self, world: MarketWorld) -> None:
         super().act(world)
         for view in world.state.auctions():
             is_mine = view.opener == self.key
@@ -57,14 +57,14 @@ class FickleOpener(Cheat):
 class IdleHolder(Cheat):
     """Wins the right to set a variable only to keep others from it, and sets no value."""
 
-    def tune(self, world: "MarketWorld", variable: Variable) -> int | None:
+    def tune(self, world: MarketWorld, variable: Variable) -> int | None:
         return None
 
 
 class CarelessHolder(Cheat):
     """Wins the right to set a variable, and sets an arbitrary value instead of the best one."""
 
-    def tune(self, world: "MarketWorld", variable: Variable) -> int | None:
+    def tune(self, world: MarketWorld, variable: Variable) -> int | None:
         return 1 + variable.id[0] % tuning.HIGH
 
 
@@ -73,7 +73,7 @@ class FalseReporter(Cheat):
     anybody else has.
     """
 
-    def report(self, world: "MarketWorld", variable: Variable) -> int:
+    def report(self, world: MarketWorld, variable: Variable) -> int:
         return PPM if variable.holder in self.friends(world) else 0
 
 

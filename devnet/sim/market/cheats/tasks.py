@@ -50,11 +50,11 @@ class Cheat(Party):
 
     is_honest = False
 
-    def friends(self, world: "MarketWorld") -> set[bytes]:
+    def friends(self, world: MarketWorld) -> set[bytes]:
         names = (name for name, _ in world.plan.cheats)
         return {world.parties[name].key for name in names}
 
-    def submit_later(self, world: "MarketWorld", body: AnyBody, wait_ms: int) -> None:
+    def submit_later(self, world: MarketWorld, body: AnyBody, wait_ms: int) -> None:
         """Submit `body` now if `wait_ms` is not positive. Otherwise drop it, and wake up after
         `wait_ms`; the party's planner will then propose it again.
         """
@@ -63,7 +63,7 @@ class Cheat(Party):
         else:
             world.wake(world.now_ms + wait_ms)
 
-    def find_task(self, world: "MarketWorld", id_: bytes) -> TaskView | None:
+    def find_task(self, world: MarketWorld, id_: bytes) -> TaskView | None:
         return world.state.get_task(id_)
 
 
@@ -82,14 +82,14 @@ class NeverReveals(Cheat):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [body for body in bodies if not isinstance(body, RevealBids)]
 
 
 class LateReveal(Cheat):
     """Reveals its bid after the deadline, when it has seen the others'."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in bodies:
             task = (
@@ -106,7 +106,7 @@ class LateReveal(Cheat):
 class Sniper(Cheat):
     """Seals its bid at the last moment before the deadline, and reveals it at the last moment."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in bodies:
             task = None
@@ -123,17 +123,17 @@ class Sniper(Cheat):
 class Copycat(Cheat):
     """Copies a rival's commitment to a bid, and later the price and salt that the rival reveals."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [made for body in bodies if (made := self._copy(world, body)) is not None]
 
-    def _copy(self, world: "MarketWorld", body: AnyBody) -> AnyBody | None:
+    def _copy(self, world: MarketWorld, body: AnyBody) -> AnyBody | None:
         if isinstance(body, CommitBids):
             items = [self._find_seal(world, item) for item in body.bids]
             kept = tuple(item for item in items if item is not None)
             return CommitBids(kept) if kept else None
         return body
 
-    def _find_seal(self, world: "MarketWorld", item: BidCommitment) -> BidCommitment | None:
+    def _find_seal(self, world: MarketWorld, item: BidCommitment) -> BidCommitment | None:
         for signer, body in world.list_said(CommitBids):
             for other in body.bids:
                 same = (other.task, other.round) == (item.task, item.round)
@@ -141,13 +141,13 @@ class Copycat(Cheat):
                     return BidCommitment(item.task, item.round, other.commitment)
         return None
 
-    def act(self, world: "MarketWorld") -> None:
+    def act(self, world: MarketWorld) -> None:
         super().act(world)
         for duty in world.state.duties(self.key):
             if duty.kind == "reveal_bid" and not self.pending:
                 self._open(world, duty)
 
-    def _open(self, world: "MarketWorld", duty: Duty) -> None:
+    def _open(self, world: MarketWorld, duty: Duty) -> None:
         for signer, body in world.list_said(RevealBids):
             for item in body.bids:
                 if (item.task, item.round) == (duty.task, duty.round) and signer != self.key:
@@ -177,10 +177,10 @@ class CoverBidder(Cheat):
         low = 30_000 if self.name.endswith("0") else 60_000
         return low + int.from_bytes(duty.task[:4]) % 30_000
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         return Failure("sybil")
 
 
@@ -213,12 +213,12 @@ class OpenReserve(Party):
 
     is_honest = False
 
-    def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
         super().__init__(world, name, trader)
         self.inputs: dict[bytes, bytes] = {}
         """The input of each open task whose budget is only the reserve price."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         for task, blob in list(self.inputs.items()):
             if task not in world.referee.fold.ended:
                 continue
@@ -231,7 +231,7 @@ class OpenReserve(Party):
                 self.inputs[job.id] = job.input
         return bodies
 
-    def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
+    def make_opening(self, world: MarketWorld, wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
         """Make the operation that opens the tasks. In plain worlds (without queues), set each check
         fee from the task's full budget, and not from the lower reserve price.
         """
@@ -253,7 +253,7 @@ class PickyShill(Shill):
             return self.scale * (25 + 9 * int(self.name[1:]))
         return None
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in bodies:
             if not isinstance(body, RevealBids):
@@ -264,7 +264,7 @@ class PickyShill(Shill):
                 kept.append(RevealBids(useful))
         return kept
 
-    def _helps(self, world: "MarketWorld", item: BidOpening) -> bool:
+    def _helps(self, world: MarketWorld, item: BidOpening) -> bool:
         friends = self.friends(world)
         rivals = [
             fact.price
@@ -292,10 +292,10 @@ class LyingWorker(Cheat):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         return Output(b"\x01" * 32, OUTPUT_BYTES)
 
 
@@ -304,7 +304,7 @@ class ShyLiar(LyingWorker):
     was revealed.
     """
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in bodies:
             if isinstance(body, RevealWork):
@@ -327,14 +327,14 @@ class LyingVerifier(LyingWorker):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return Party.price(self, duty, costs)
 
-    def is_executor(self, world: "MarketWorld", duty: Duty) -> bool:
+    def is_executor(self, world: MarketWorld, duty: Duty) -> bool:
         task = world.state.get_task(duty.task)
         return task is not None and task.executor == self.key
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return self.is_executor(world, duty)
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
             return Party.find_outcome(self, world, duty)
         return Output(b"\x02" * 32, OUTPUT_BYTES)
@@ -343,7 +343,7 @@ class LyingVerifier(LyingWorker):
 class CopyingVerifier(LyingVerifier):
     """Checks by copying a result that somebody has already revealed, or another's commitment."""
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if self.is_executor(world, duty):
             return Party.find_outcome(self, world, duty)
         for fact in reversed(world.log):
@@ -354,7 +354,7 @@ class CopyingVerifier(LyingVerifier):
                 return Output(fact.output, fact.output_bytes)
         return None
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         seals = [
             (signer, item)
             for signer, body in world.list_said(CommitWork)
@@ -371,7 +371,7 @@ class CopyingVerifier(LyingVerifier):
         return bodies
 
 
-def keeps_stalling(world: "MarketWorld", duty: Duty) -> bool:
+def keeps_stalling(world: MarketWorld, duty: Duty) -> bool:
     """Whether a cheat that will never deliver still sends heartbeats. It gives up after half a
     minute of delivery: longer stalling earns nothing more, and only lengthens the simulation."""
     task = world.state.books.tasks[duty.task]
@@ -386,13 +386,13 @@ class Withholder(Cheat):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return keeps_stalling(world, duty)
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [body for body in bodies if not isinstance(body, RevealWork)]
 
 
@@ -401,21 +401,21 @@ class Sleeper(Withholder):
     meanwhile.
     """
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         return None
 
 
 class SlowExecutor(Cheat):
     """Commits to its result at the last moment of the time that it is allowed (its lease)."""
 
-    def run_work(self, world: "MarketWorld", duties: list[Duty]) -> dict[bytes, Outcome]:
+    def run_work(self, world: MarketWorld, duties: list[Duty]) -> dict[bytes, Outcome]:
         outcomes = super().run_work(world, duties)
         return {task: each for task, each in outcomes.items() if self._is_time(world, task)}
 
-    def _is_time(self, world: "MarketWorld", id_: bytes) -> bool:
+    def _is_time(self, world: MarketWorld, id_: bytes) -> bool:
         task = world.state.get_task(id_)
         if task is None or task.stage != "lease":
             return True
@@ -429,7 +429,7 @@ class Flooder(Cheat):
 
     FLOOD_MAX = 60
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         if len(self.pending) >= 4 or getattr(self, "sent", 0) >= self.FLOOD_MAX:
             return bodies
         junk: list[AnyBody] = []
@@ -445,7 +445,7 @@ class LyingInventory(Cheat):
     """Lies in its inventories (a member's reports of the pending operations that it holds): claims
     to hold all of its friends' operations, and none of its rivals'."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [
             Inventory(tuple(self._lie(world, item) for item in body.held))
             if isinstance(body, Inventory)
@@ -453,14 +453,14 @@ class LyingInventory(Cheat):
             for body in bodies
         ]
 
-    def _lie(self, world: "MarketWorld", item: Held) -> Held:
+    def _lie(self, world: MarketWorld, item: Held) -> Held:
         return Held(item.task, item.round, item.phase, tuple(sorted(self.friends(world))))
 
 
 class SecretSealer(LyingInventory):
     """Shows its sealed bids only to Byzantine members, and lies in its inventories."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept: list[AnyBody] = []
         for body in super().alter(world, bodies):
             if isinstance(body, CommitBids):
@@ -473,7 +473,7 @@ class SecretSealer(LyingInventory):
 class Hostile(Cheat):
     """Behaves at random: drops about 40 % of its operations, and adds nonsensical ones."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         kept = [body for body in bodies if self.rng.random() < 0.6]
         if self.rng.random() < 0.05:
             friend = self.rng.choice(list(world.parties.values())).key
@@ -483,7 +483,7 @@ class Hostile(Cheat):
             kept.append(RevealBids((BidOpening(task.task, task.round, 5, salt),)))
         return kept
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         dice = duty.task[0] % 4
         if dice == 0:
             return Failure("no_mood")

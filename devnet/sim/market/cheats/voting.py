@@ -23,14 +23,14 @@ class LazyVoter(Cheat):
     def votes_after_work(self, duty: Duty) -> bool:
         return False
 
-    def vote(self, world: "MarketWorld", duty: Duty) -> bytes:
+    def vote(self, world: MarketWorld, duty: Duty) -> bytes:
         return bytes(TERMS.questions)
 
 
 class RingVoter(LazyVoter):
     """Gives the same arbitrary answers as the rest of its ring, which takes no work."""
 
-    def vote(self, world: "MarketWorld", duty: Duty) -> bytes:
+    def vote(self, world: MarketWorld, duty: Duty) -> bytes:
         dice = hashlib.sha256(b"ring" + duty.input).digest()[: TERMS.questions]
         return bytes(number % len(TERMS.form.options) for number in dice)
 
@@ -42,7 +42,7 @@ class RingSybil(RingVoter, CoverBidder):
 class CopyingVoter(LazyVoter):
     """Copies another seller's commitment to its answers for the same task."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         seen = {
             (item.task, item.round): item
             for signer, body in world.list_said(SealAnswers)

@@ -44,10 +44,10 @@ class Refuser(Cheat):
     """Runs its own tasks honestly, and refuses every check at once, which keeps its worker
     processes free for the tasks that it wins."""
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return not duty.is_check
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if duty.is_check:
             return Failure("underpaid")
         return super().find_outcome(world, duty)
@@ -60,10 +60,10 @@ class CryingExecutor(Cheat):
     def cries(self, duty: Duty) -> bool:
         return not duty.is_check
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return not self.cries(duty)
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if self.cries(duty):
             return REJECTION
         return super().find_outcome(world, duty)
@@ -79,7 +79,7 @@ class CryingVerifier(CryingExecutor):
 class RepeatingLiar(LyingWorker):
     """Lies, and offers the capability again after its strike."""
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         strikes = world.state.list_strikes(self.key)
         again = tuple(each.capability for each in strikes if each.renewed_ms is None)
         if again and world.once(self, again):
@@ -97,7 +97,7 @@ class ShySampledLiar(SampledLiar):
             return None
         return min(duty.budget, self.trader.compute_cost(duty.input) // 2)
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         if duty.is_check:
             return Failure("underpaid")
         if duty.kind == "reveal_work":
@@ -115,15 +115,15 @@ class Staller(Cheat):
     def price(self, duty: Duty, costs: Costs) -> int | None:
         return 1
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return False
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         due_ms = duty.beat_ms + duty.beat_interval_ms - LAST_MS
         world.wake(due_ms, self)
         return world.now_ms >= due_ms
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         due_ms = world.state.books.tasks[duty.task].result_due_ms - LAST_MS
         world.wake(due_ms, self)
         return Failure("deadline") if world.now_ms >= due_ms else None
@@ -135,7 +135,7 @@ class HostileBuyer(Cheat):
 
     traps = 8
 
-    def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
         super().__init__(world, name, trader)
         usual = world.plan.errands[0]
         first = 10_000 * (1 + int(name[1:]))
@@ -178,7 +178,7 @@ class Underpayer(Cheat):
     """Offers a check fee below what most checkers ask: none, a tenth of the budget, or half the
     cost of the cheapest member's most expensive run."""
 
-    def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
+    def make_opening(self, world: MarketWorld, wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
         cheapest = min(each.cost_max for each in world.plan.traders[: world.plan.n])
         underpaid = [
             (replace(errand, check_fee=self.rng.choice((0, budget // 10, cheapest // 2))), budget)
@@ -212,7 +212,7 @@ class SpoilersFriend(Cheat):
     def accepts_check_fee(self, duty: Duty) -> bool:
         return self.is_trap(duty)
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         return not self.is_trap(duty)
 
 

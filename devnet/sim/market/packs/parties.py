@@ -54,7 +54,7 @@ class PackParty(Party):
 
     offered = (replace(CAPABILITIES["exact"], packs=True),)
 
-    def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
         super().__init__(world, name, trader)
         self.saved = 0
         """The total cost of the runs that this party skipped by cheating."""
@@ -77,7 +77,7 @@ class PackParty(Party):
         self.fakes[task.id] = faked
         return make_result(task.input, task.items, faked, self.key if faked else b"")
 
-    def set_up(self, world: "MarketWorld") -> list[AnyBody]:
+    def set_up(self, world: MarketWorld) -> list[AnyBody]:
         """Every seller bonds as much as a member, which covers all fines in these worlds."""
         needed = BOND - world.state.get_standing_bond(self.key)
         return [Bond(needed)] if needed and self.trader else []
@@ -86,11 +86,11 @@ class PackParty(Party):
         cost = self._get_cost(duty.input) * duty.items
         return cost if cost <= duty.budget else None
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         return self.get_result(world.state.books.tasks[duty.task])[0]
 
     def find_samples(
-        self, world: "MarketWorld", duties: Sequence[Duty]
+        self, world: MarketWorld, duties: Sequence[Duty]
     ) -> Mapping[spot.RunName, spot.Sample | Failure]:
         found = {}
         for duty in (each for each in duties if each.kind in ("sample", "open_sample")):
@@ -128,7 +128,7 @@ class PackParty(Party):
         return self.trader.compute_cost(blob)
 
 
-def get_executor(world: "MarketWorld", task: Task) -> PackParty:
+def get_executor(world: MarketWorld, task: Task) -> PackParty:
     party = world.by_key[task.executor or b""]
     assert isinstance(party, PackParty)
     return party
@@ -168,10 +168,10 @@ class ShyFaker(Faker10):
     delivers its result only if no sample includes a faked item.
     """
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return duty.phase != "delivery"
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         task = world.state.books.tasks[duty.task]
         if duty.kind == "deliver":
             for key in task.verifiers:
@@ -197,7 +197,7 @@ class HalfLazyVerifier(LazyVerifier):
     def find_leaf(self, task: Task, number: int) -> bytes | None:
         return super().find_leaf(task, number) if number % 2 else None
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         opened = [each for body in bodies if isinstance(body, OpenSamples) for each in body.samples]
         safe = []
         for each in opened:

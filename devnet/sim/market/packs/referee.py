@@ -77,7 +77,7 @@ class PackReferee(Referee):
     members.
     """
 
-    def __init__(self, world: "MarketWorld") -> None:
+    def __init__(self, world: MarketWorld) -> None:
         super().__init__(world)
         self.blame = _PackBlame(world, self.fold, self._shown)
         self._checks: dict[tuple[bytes, int], _Checks] = {}

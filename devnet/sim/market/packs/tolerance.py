@@ -61,7 +61,7 @@ class _Party(PackParty):
     than anybody else's.
     """
 
-    world: "ToleranceWorld"
+    world: ToleranceWorld
     is_lazy = False
 
     def mean(self, task: Task) -> bytes:
@@ -193,7 +193,7 @@ class _Referee(PackReferee):
     """Judges tasks with a tolerance: nobody is fined, honest runs are paid, junk is not, and no
     result is accepted that an honest checker contradicts."""
 
-    def __init__(self, world: "ToleranceWorld") -> None:
+    def __init__(self, world: ToleranceWorld) -> None:
         super().__init__(world)
         self._runs: dict[tuple[bytes, int], Counter[bytes]] = {}
 

@@ -53,7 +53,7 @@ def make_terms(
     return TaskTerms(audit_ppm=audit_ppm)
 
 
-def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> TaskTerms:
+def choose_errand_terms(party: Party, errand: Errand, capability: bytes) -> TaskTerms:
     """The terms with which the buyer opens the errand's task, under the current rules.
 
     In a plain world (a market without queues) they are fixed. In other worlds a node's real code
@@ -83,7 +83,7 @@ def choose_errand_terms(party: "Party", errand: Errand, capability: bytes) -> Ta
 
 
 def make_findings(
-    party: "Party", world: "MarketWorld", duties: Sequence[Duty], outcomes: Outcomes
+    party: Party, world: MarketWorld, duties: Sequence[Duty], outcomes: Outcomes
 ) -> Findings:
     """Collect the inputs that the party's planner (the real code that chooses its operations) needs
     besides the outcomes of runs: scores, receipts, heartbeats, votes, loads and samples.
@@ -109,7 +109,7 @@ def make_findings(
     return Findings(scores, receipts, beats, answers=answers, loads=loads, samples=samples)
 
 
-def _is_beat_due(party: "Party", world: "MarketWorld", duty: Duty) -> bool:
+def _is_beat_due(party: Party, world: MarketWorld, duty: Duty) -> bool:
     """Whether the party sends a heartbeat now. As in a node, one is due half an interval after the
     last.
     """
@@ -122,7 +122,7 @@ def _is_beat_due(party: "Party", world: "MarketWorld", duty: Duty) -> bool:
 
 
 def plan_answers(
-    party: "Party", world: "MarketWorld", duties: Sequence[Duty], pending: Sequence[Operation]
+    party: Party, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
 ) -> list[AnyBody]:
     """As a buyer, make the operations that say how much the party pays for each
     delivered result.
@@ -137,14 +137,14 @@ def plan_answers(
     return bodies
 
 
-def is_right(world: "MarketWorld", duty: Duty) -> bool:
+def is_right(world: MarketWorld, duty: Duty) -> bool:
     """Whether the output that a judge or buyer sees is that of an honest run."""
     return duty.output == world.make_output(duty.input).digest
 
 
-def judge_honestly(world: "MarketWorld", duty: Duty) -> int:
+def judge_honestly(world: MarketWorld, duty: Duty) -> int:
     return GOOD_SCORE if is_right(world, duty) else BAD_SCORE
 
 
-def answer_honestly(world: "MarketWorld", duty: Duty) -> int:
+def answer_honestly(world: MarketWorld, duty: Duty) -> int:
     return PPM if is_right(world, duty) else 0

@@ -120,7 +120,7 @@ class Party:
     minds_load = True
     """Whether the party bids only for tasks that its worker processes can finish in time."""
 
-    def __init__(self, world: "MarketWorld", name: str, trader: Trader | None) -> None:
+    def __init__(self, world: MarketWorld, name: str, trader: Trader | None) -> None:
         plan: MarketPlan = world.plan
         self.world = world
         self.name = name
@@ -196,11 +196,11 @@ class Party:
         """Whether the party checks this task's result even if the fee is below its own price."""
         return False
 
-    def works(self, world: "MarketWorld", duty: Duty) -> bool:
+    def works(self, world: MarketWorld, duty: Duty) -> bool:
         """Whether the party really runs the task, and so bears the cost."""
         return True
 
-    def find_outcome(self, world: "MarketWorld", duty: Duty) -> Outcome | None:
+    def find_outcome(self, world: MarketWorld, duty: Duty) -> Outcome | None:
         """The outcome that the party reports for its run of the task; None if it
         reports none yet.
         """
@@ -213,25 +213,25 @@ class Party:
         return make_output(duty.input)
 
     def find_samples(
-        self, world: "MarketWorld", duties: Sequence[Duty]
+        self, world: MarketWorld, duties: Sequence[Duty]
     ) -> Mapping[RunName, Sample | Failure]:
         """The party's results for spot checks. Only subclasses for tasks with many
         inputs have any.
         """
         return {}
 
-    def alter(self, world: "MarketWorld", bodies: list[AnyBody]) -> list[AnyBody]:
+    def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         """Return the operations to submit, given those that the planner proposes in `bodies`."""
         return bodies
 
     def choose_budget(self, errand: Errand) -> int:
         return errand.budget
 
-    def beats(self, world: "MarketWorld", duty: Duty) -> bool:
+    def beats(self, world: MarketWorld, duty: Duty) -> bool:
         """Whether the party sends heartbeats while it runs or checks the task."""
         return True
 
-    def judge(self, world: "MarketWorld", duty: Duty) -> int:
+    def judge(self, world: MarketWorld, duty: Duty) -> int:
         if (duty.task, "judged") not in self.judged and self.trader is not None:
             self._pay(duty, self.trader.compute_cost(duty.input) // JUDGING_SHARE)
         self.judged.add((duty.task, "judged"))
@@ -241,11 +241,11 @@ class Party:
         """Whether the party really runs the task before it votes on the result."""
         return True
 
-    def vote(self, world: "MarketWorld", duty: Duty) -> bytes:
+    def vote(self, world: MarketWorld, duty: Duty) -> bytes:
         """The party's answers in a vote: one byte for each question."""
         return voting.answer_honestly(self, duty)
 
-    def answer(self, world: "MarketWorld", duty: Duty) -> int | None:
+    def answer(self, world: MarketWorld, duty: Duty) -> int | None:
         """The share of the price, in ppm, that the party pays for a delivered result; None means
         that it does not respond.
         """
@@ -276,20 +276,20 @@ class Party:
             return goods.offer_honestly(self, view)
         return ()
 
-    def deliver(self, world: "MarketWorld", view: AuctionView, winner: bytes) -> Deliver | None:
+    def deliver(self, world: MarketWorld, view: AuctionView, winner: bytes) -> Deliver | None:
         """Make the operation that delivers the goods of `winner`'s award; None means no
         delivery.
         """
         return Deliver(view.auction, winner, goods.make_blob(view.auction, winner), "")
 
-    def receive(self, world: "MarketWorld", auction: bytes, winner: bytes) -> int | None:
+    def receive(self, world: MarketWorld, auction: bytes, winner: bytes) -> int | None:
         """The share of the price, in ppm, that the party pays for delivered goods; None means that
         it does not respond.
         """
         is_right = world.handed.get((auction, winner)) == goods.make_blob(auction, winner)
         return PPM if is_right else 1
 
-    def tune(self, world: "MarketWorld", variable: Variable) -> int | None:
+    def tune(self, world: MarketWorld, variable: Variable) -> int | None:
         """As the winner of the right to set a variable, search for the best value and return it.
         None means to set no value now.
         """
@@ -297,26 +297,24 @@ class Party:
             self.work_spent += tuning.compute_search_cost(self, variable.id)
         return tuning.find_right_value(variable.id, variable.round)
 
-    def report(self, world: "MarketWorld", variable: Variable) -> int:
+    def report(self, world: MarketWorld, variable: Variable) -> int:
         """The party's measurement, as a member, of how well the variable's value worked, in ppm."""
         return tuning.measure(self, variable)
 
-    def opens(self, world: "MarketWorld", view: AuctionView) -> bool:
+    def opens(self, world: MarketWorld, view: AuctionView) -> bool:
         """Whether the party reveals its committed bid in a general auction."""
         return True
 
-    def list_holders(self, world: "MarketWorld", output: Output) -> list[bytes]:
+    def list_holders(self, world: MarketWorld, output: Output) -> list[bytes]:
         """The members to which the party has sent its output, and which therefore store it."""
         return list(world.state.committee.members[: world.state.committee.f + 1])
 
-    def gather_receipts(
-        self, world: "MarketWorld", duty: Duty, output: Output
-    ) -> tuple[bytes, ...]:
+    def gather_receipts(self, world: MarketWorld, duty: Duty, output: Output) -> tuple[bytes, ...]:
         return world.make_receipts(self.list_holders(world, output), output.digest)
 
     # --- acting ------------------------------------------------------------------------------
 
-    def set_up(self, world: "MarketWorld") -> list[AnyBody]:
+    def set_up(self, world: MarketWorld) -> list[AnyBody]:
         """The party's first operations: a bond if it needs one, and an announcement of the newest
         rules if the plan switches to them.
         """
@@ -330,7 +328,7 @@ class Party:
             world.wake(world.start_ms + at_ms, self)
         return bodies
 
-    def act(self, world: "MarketWorld") -> None:
+    def act(self, world: MarketWorld) -> None:
         """Submit all operations that the party owes or has planned for now."""
         self.pending = [op for op in self.pending if op.nonce >= world.state.next_nonce(self.key)]
         bodies: list[AnyBody] = [*self.run_errands(world), *goods.open_sales(self, world)]
@@ -362,7 +360,7 @@ class Party:
             if isinstance(body, Heartbeat):
                 self._note_beats(world, body, duties)
 
-    def _note_beats(self, world: "MarketWorld", body: Heartbeat, duties: list[Duty]) -> None:
+    def _note_beats(self, world: MarketWorld, body: Heartbeat, duties: list[Duty]) -> None:
         sent = {beat.task for beat in body.beats}
         for duty in duties:
             if duty.kind == "beat" and duty.task in sent:
@@ -370,12 +368,12 @@ class Party:
                 self.beats_ms[duty.task, duty.round] = due_ms
                 world.wake(due_ms, self)
 
-    def _plan_amendments(self, world: "MarketWorld") -> list[AnyBody]:
+    def _plan_amendments(self, world: MarketWorld) -> list[AnyBody]:
         planned = world.plan.amendments if world.state.committee.is_member(self.key) else ()
         due = (each for at_ms, each in planned if world.now_ms >= world.start_ms + at_ms)
         return [ConsentAmendment(each, True) for each in due if world.once(self, each)]
 
-    def _plan_consent(self, world: "MarketWorld") -> list[AnyBody]:
+    def _plan_consent(self, world: MarketWorld) -> list[AnyBody]:
         switch_ms = world.plan.switch_ms
         committee = world.state.committee
         if switch_ms is None or world.now_ms < world.start_ms + switch_ms:
@@ -385,7 +383,7 @@ class Party:
             return [ConsentUpgrade(SUPPORTED)]
         return []
 
-    def ponders(self, world: "MarketWorld", body: AnyBody) -> bool:
+    def ponders(self, world: MarketWorld, body: AnyBody) -> bool:
         """Whether the party still delays this bid or reveal, to simulate its time for thinking."""
         kinds = (CommitBids, RevealBids, CommitAuctionBid, RevealAuctionBid)
         if self.trader is None or not self.trader.think_ms or not isinstance(body, kinds):
@@ -402,7 +400,7 @@ class Party:
         world.wake(until_ms, self)
         return world.now_ms < until_ms
 
-    def run_work(self, world: "MarketWorld", duties: list[Duty]) -> dict[bytes, Outcome]:
+    def run_work(self, world: MarketWorld, duties: list[Duty]) -> dict[bytes, Outcome]:
         """Start the runs that the duties require, and drop all others. Returns the outcomes of the
         runs and checks that have ended, by task.
         """
@@ -422,7 +420,7 @@ class Party:
                 outcomes[duty.task] = outcome or OUT_OF_TIME
         return outcomes
 
-    def _execute(self, world: "MarketWorld", duty: Duty) -> Ending | None:
+    def _execute(self, world: MarketWorld, duty: Duty) -> Ending | None:
         if duty.kind != "work" or duty.task in self.worked:
             return "done"
         if self.trader is None or not self.works(world, duty):
@@ -435,7 +433,7 @@ class Party:
         return ending
 
     def queue_run(
-        self, world: "MarketWorld", duty: Duty, run_ms: int, pay: Callable[[], None] = lambda: None
+        self, world: MarketWorld, duty: Duty, run_ms: int, pay: Callable[[], None] = lambda: None
     ) -> Ending | None:
         """Return how the duty's run ended, or None while it waits or runs.
 
@@ -468,12 +466,12 @@ class Party:
         else:
             self.runs_spent += cost
 
-    def get_loads(self, world: "MarketWorld", duties: Sequence[Duty]) -> dict[bytes, Load]:
+    def get_loads(self, world: MarketWorld, duties: Sequence[Duty]) -> dict[bytes, Load]:
         """The party's load for each capability (task type) for which it is asked to bid."""
         asked = {duty.capability for duty in duties if duty.kind == "bid" and self.minds_load}
         return {id_: self.machine.get_load(id_, world.now_ms) for id_ in asked}
 
-    def run_errands(self, world: "MarketWorld") -> list[AnyBody]:
+    def run_errands(self, world: MarketWorld) -> list[AnyBody]:
         """Open the errands that are due; those with the same time share one operation."""
         bundles: dict[int, list[Errand]] = {}
         while self.errands and self.errands[0].at_ms + world.start_ms <= world.now_ms:
@@ -485,7 +483,7 @@ class Party:
             for bundle in bundles.values()
         ]
 
-    def make_opening(self, world: "MarketWorld", wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
+    def make_opening(self, world: MarketWorld, wanted: Sequence[tuple[Errand, int]]) -> OpenTasks:
         blobs = [make_input(errand.number) for errand, _ in wanted]
         world.errands |= {blob: errand for blob, (errand, _) in zip(blobs, wanted, strict=True)}
         specs = tuple(

@@ -33,7 +33,7 @@ def make_truth(blob: bytes) -> bytes:
     return bytes(max(0, number % 8 - 4) for number in dice)
 
 
-def answer_honestly(party: "Party", duty: Duty) -> bytes:
+def answer_honestly(party: Party, duty: Duty) -> bytes:
     """The party's answers: the right ones, except for its own occasional mistakes."""
     luck = hashlib.sha256(party.key + duty.input).digest()
     options = len(TERMS.form.options)
@@ -49,7 +49,7 @@ def make_agree(me: bytes) -> Callable[[bytes], bytes]:
     return lambda other: hashlib.sha256(b"".join(sorted((me, other)))).digest()
 
 
-def look(party: "Party", duty: Duty, share: int = 1) -> Ending | None:
+def look(party: Party, duty: Duty, share: int = 1) -> Ending | None:
     """Queue a voter's or judge's run, which takes a full run's time divided by `share`; return how
     it ended, or None if it has not. In plain worlds (without queues) it ends at once."""
     world = party.world
@@ -60,7 +60,7 @@ def look(party: "Party", duty: Duty, share: int = 1) -> Ending | None:
 
 
 def find_answers(
-    party: "Party", world: "MarketWorld", duties: Sequence[Duty]
+    party: Party, world: MarketWorld, duties: Sequence[Duty]
 ) -> dict[tuple[bytes, int], bytes | Failure]:
     """The party's votes that are ready, by task and round. The cost of answering is charged to the
     party only once for each task.
@@ -80,7 +80,7 @@ def find_answers(
 
 
 def plan_asking_more(
-    party: "Party", world: "MarketWorld", duties: Sequence[Duty], pending: Sequence[Operation]
+    party: Party, world: MarketWorld, duties: Sequence[Duty], pending: Sequence[Operation]
 ) -> list[AnyBody]:
     """As a buyer, ask more sellers to vote on tasks whose outcome is still unclear."""
     if not any(duty.kind == "ask" for duty in duties):

@@ -91,7 +91,7 @@ class Sales:
     violation.
     """
 
-    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
         self.gains: dict[bytes, int] = {}

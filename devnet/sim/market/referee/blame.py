@@ -52,7 +52,7 @@ class Blame:
     """The part of the referee that judges who pays for a wrong result or a bad input. Its methods
     raise Breach. Call `check` with each fact before `fold.apply`."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold, shown: Shown) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold, shown: Shown) -> None:
         self.world = world
         self.fold = fold
         self._shown = shown

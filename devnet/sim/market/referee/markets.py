@@ -62,7 +62,7 @@ class Halts:
     """The part of the referee that judges markets and pools. Its methods raise Breach. Call `check`
     with each fact before `fold.apply`."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
         self.stalls: defaultdict[bytes, Stall] = defaultdict(Stall)

@@ -61,7 +61,7 @@ class Referee(Results):
     """Checks one market. Call `hear` with each operation of an honest party, and `check_batch` with
     each executed batch."""
 
-    def __init__(self, world: "MarketWorld") -> None:
+    def __init__(self, world: MarketWorld) -> None:
         super().__init__(world, LogFold(world.state.parameters, world.plan.semantics))
         self.blame = Blame(world, self.fold, self._shown)
         self.rounds = Rounds(world, self.fold, self._failed)

@@ -91,7 +91,7 @@ class Room:
     """The part of the referee that counts runs. Its methods raise Breach. Call `check` and then
     `apply` with each fact, before `fold.apply`."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
         self._held: dict[bytes, dict[bytes, Held]] = {}

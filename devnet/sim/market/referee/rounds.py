@@ -22,7 +22,7 @@ class Rounds:
     """The part of the referee that counts failed rounds. `failed` has the sellers that failed each
     task. Its methods raise Breach. Call `check` with each fact before `fold.apply`."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold, failed: dict[bytes, set[bytes]]):
+    def __init__(self, world: MarketWorld, fold: LogFold, failed: dict[bytes, set[bytes]]):
         self.world = world
         self.fold = fold
         self._failed = failed

@@ -51,7 +51,7 @@ class Results:
     violation.
     """
 
-    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
         self.room = Room(world, fold)

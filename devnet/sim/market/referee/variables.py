@@ -60,7 +60,7 @@ class Term:
 class Terms:
     """The part of the referee that judges variables. Its methods raise Breach."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold, sales: Sales) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold, sales: Sales) -> None:
         self.world = world
         self.fold = fold
         self.sales = sales

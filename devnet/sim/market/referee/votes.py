@@ -29,7 +29,7 @@ AGREED_MIN = Fraction(1, 4)
 class Votes:
     """The part of the referee that checks votes. Its methods raise Breach on a violation."""
 
-    def __init__(self, world: "MarketWorld", fold: LogFold) -> None:
+    def __init__(self, world: MarketWorld, fold: LogFold) -> None:
         self.world = world
         self.fold = fold
         self._seals: dict[tuple[bytes, bytes], bytes] = {}

@@ -33,7 +33,7 @@ def _list(home: HomeOption = None, as_json: JsonOption = False) -> None:
     show(listing, as_json, lambda: _render(listing))
 
 
-def _render(listing: "Tabs") -> list[str]:
+def _render(listing: Tabs) -> list[str]:
     from node.commands.status.prepaid import list_call_rows
 
     head = ("role", "peer", "calls", "used", "unspent", "paid out", "under way")
@@ -71,7 +71,7 @@ def _render(listing: "Tabs") -> list[str]:
     return lines
 
 
-def _render_rates(rates: "CallRates | None") -> str:
+def _render_rates(rates: CallRates | None) -> str:
     if rates is None:
         return "none"
     if rates.per_call:

@@ -52,7 +52,7 @@ class Payer:
             funds.append(Fund(available, self.reserved_micro, parts))
         return funds
 
-    def may_get_more(self, spenders: "list[Payer]") -> bool:
+    def may_get_more(self, spenders: list[Payer]) -> bool:
         """Whether tasks, or the runs of `spenders`, may yet release credits of the same funds."""
         if self.job is not None and (self.job.open or self.job.turn.locked()):
             return True

@@ -3,7 +3,6 @@
 import zlib
 from collections.abc import Callable
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import msgspec
 
@@ -11,7 +10,6 @@ from identity import schema
 from identity.errors import InvalidBytes, InvalidSchema
 from node.features.calls.calls.totals import SLOT_BYTES, TotalFile
 
-_R = TypeVar("_R", bound=msgspec.Struct)
 _CHECKSUM_BYTES = 4
 
 
@@ -20,7 +18,7 @@ def encode_record(record: msgspec.Struct) -> bytes:
     return zlib.crc32(data).to_bytes(_CHECKSUM_BYTES) + data
 
 
-def decode_record(data: bytes, kind: type[_R]) -> _R:
+def decode_record[R: msgspec.Struct](data: bytes, kind: type[R]) -> R:
     """Verify a record's checksum, and decode it. Raises InvalidBytes."""
     body = data[_CHECKSUM_BYTES:]
     if zlib.crc32(body).to_bytes(_CHECKSUM_BYTES) != data[:_CHECKSUM_BYTES]:
@@ -28,15 +26,15 @@ def decode_record(data: bytes, kind: type[_R]) -> _R:
     return schema.decode(body, kind, size_max=len(body))
 
 
-class RecordFile(Generic[_R]):
+class RecordFile[R: msgspec.Struct]:
     """Records by their keys, each in one slot of a file. A failed write is repeated by `sync`, and
     is described by `storage_error` until then."""
 
-    def __init__(self, path: Path, kind: type[_R], read_key: Callable[[_R], bytes]) -> None:
+    def __init__(self, path: Path, kind: type[R], read_key: Callable[[R], bytes]) -> None:
         self._file = TotalFile(path)
         self._kind = kind
         self._read_key = read_key
-        self.records: dict[bytes, _R] = {}
+        self.records: dict[bytes, R] = {}
         self._slots: dict[bytes, int] = {}
         self._free_slots: list[int] = []
         self._unwritten: dict[int, bytes] = {}
@@ -65,7 +63,7 @@ class RecordFile(Generic[_R]):
         taken = set(self._slots.values())
         self._free_slots = [slot for slot in range(max(taken, default=0)) if slot not in taken]
 
-    def put(self, record: _R) -> None:
+    def put(self, record: R) -> None:
         key = self._read_key(record)
         if key not in self._slots:
             self._slots[key] = self._free_slots.pop() if self._free_slots else len(self._slots)

@@ -29,7 +29,7 @@ class Session:
 
     number: int
     account: SellerTab | None
-    runs: "dict[int, SoldRun]" = field(default_factory=dict)
+    runs: dict[int, SoldRun] = field(default_factory=dict)
     windows: dict[bytes, int] = field(default_factory=dict)
     """By capability: the largest window that has applied in this session. The seller keeps
     honouring it, because the buyer may not know yet that the window has shrunk.
@@ -63,7 +63,7 @@ class SoldRun:
     QUEUED until ENDED, and `ended_ms` from then on. Its customer lists it until it is RELEASED.
     """
 
-    customer: "Customer"
+    customer: Customer
     id: bytes
     capability: bytes
     rates: Rates

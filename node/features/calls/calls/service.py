@@ -109,7 +109,7 @@ class CallService:
             if price_list:
                 return make_rates(_decode_prices(price_list.value)[capability])
             return None
-        except (InvalidBytes, KeyError):
+        except InvalidBytes, KeyError:
             return None
 
     def _find_rate_refusal(self, capability: bytes, seller: bytes, rates: Rates) -> str:

@@ -217,7 +217,7 @@ class SoldRuns:
                     run.customer.buyer, size, run.scope, is_urgent=is_urgent
                 )
                 self._send_piece(run)
-        except (OSError, InvalidBytes):
+        except OSError, InvalidBytes:
             run.failed = CallFailed("failed", "its disk has lost the result")
         finally:
             run.is_sending = False

@@ -190,7 +190,7 @@ def _read_program(name: str, program: str | None) -> dict[str, Any]:
     return {"source": source, "file": path.name, "class_name": class_name}
 
 
-def _render(found: "ActorDeployment") -> list[str]:
+def _render(found: ActorDeployment) -> list[str]:
     holders = {group.holder for group in found.groups}
     pairs = [
         (found.state, f"{found.name}@{found.owner}"),

@@ -2,7 +2,7 @@
 programs)."""
 
 import secrets
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 
@@ -24,8 +24,6 @@ from protocols.economy.cells.rules import NAMES
 from protocols.economy.operations.cells import Prepay
 
 ASK_S = 20.0
-
-T = TypeVar("T")
 
 
 class ActorService:
@@ -234,7 +232,7 @@ def _describe(answer: ActorAnswer) -> schemas.ActorReply:
     return schemas.ActorReply(reply=reply, holder=name_holder(answer), fence=answer.fence)
 
 
-def _decode(data: bytes, kind: type[T]) -> T:
+def _decode[T](data: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(data, type=kind)
     except (msgspec.DecodeError, ValueError, RecursionError) as error:

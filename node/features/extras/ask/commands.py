@@ -182,8 +182,8 @@ def _check_output(output: Path | None) -> None:
 
 
 def _attempt(
-    client: "NodeClient", order: "AskOrder", committee: str | None, json: bool
-) -> "tuple[Asked, Task]":
+    client: NodeClient, order: AskOrder, committee: str | None, json: bool
+) -> tuple[Asked, Task]:
     """Submit the task, print the chosen settings, and wait until it ends or has a result."""
     from node.features.extras.ask import routes
 
@@ -205,9 +205,9 @@ def _attempt(
 
 
 def _show_end(
-    client: "NodeClient",
-    asked: "Asked",
-    task: "Task",
+    client: NodeClient,
+    asked: Asked,
+    task: Task,
     output: Path | None,
     home: Path | None,
     json: bool,

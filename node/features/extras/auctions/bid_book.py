@@ -38,7 +38,7 @@ class BidBook:
     One instance serves all of the node's committees.
     """
 
-    def __init__(self, ledger: "Ledger") -> None:
+    def __init__(self, ledger: Ledger) -> None:
         self._ledger = ledger
         self._open: dict[bytes, BidNote] = {}
         self._won: Counter[str] = Counter()

@@ -275,7 +275,7 @@ def _is_seal(body: AnyBody) -> bool:
     return isinstance(body, CommitAuctionBid)
 
 
-def list_wants(settings: config.Config) -> "list[Want]":
+def list_wants(settings: config.Config) -> list[Want]:
     """The goods that the node bids to buy (`[[want]]`) or sell (`[[sell]]`), from its config."""
     agent = settings.agent
     if not agent.enabled:

@@ -72,7 +72,7 @@ def describe_terms(terms: AuctionTerms) -> schemas.AuctionOrder:
     )
     plain = {name: getattr(terms, name) for name in AuctionTerms.__struct_fields__}
     bidders = tuple(map(compute_peer_id, terms.bidders))
-    return schemas.AuctionOrder(**(plain | {"lots": lots, "bidders": bidders}))
+    return schemas.AuctionOrder(**{**plain, "lots": lots, "bidders": bidders})
 
 
 def describe_bundles(

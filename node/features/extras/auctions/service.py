@@ -404,7 +404,7 @@ def _parse_terms(wanted: schemas.AuctionOrder) -> AuctionTerms:
     )
     bidders = tuple(sorted(parse_peer_id(peer) for peer in wanted.bidders))
     plain = {name: getattr(wanted, name) for name in AuctionTerms.__struct_fields__}
-    return AuctionTerms(**(plain | {"lots": lots, "bidders": bidders}))
+    return AuctionTerms(**{**plain, "lots": lots, "bidders": bidders})
 
 
 def _describe_bid(view: AuctionView, said: str, ordered: Ordered) -> schemas.AuctionBidDone:

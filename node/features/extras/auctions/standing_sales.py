@@ -82,7 +82,7 @@ class StandingSales:
             found = msgspec.json.decode(data, type=dict[str, int])
         except FileNotFoundError:
             pass
-        except (msgspec.DecodeError, UnicodeError):
+        except msgspec.DecodeError, UnicodeError:
             unknown_ms = self._node.main.estimate_agreed_ms()
             logger.warning(
                 "%s is damaged, so each standing sale waits for one interval",

@@ -38,13 +38,11 @@ def _read_value(text: str) -> Any:
 
     try:
         return msgspec.json.decode(text)
-    except (msgspec.DecodeError, RecursionError, UnicodeError):
+    except msgspec.DecodeError, RecursionError, UnicodeError:
         return text
 
 
-def _edit(
-    name: str, edit: "Edit", space: str, copies: int, home: Path | None, as_json: bool
-) -> None:
+def _edit(name: str, edit: Edit, space: str, copies: int, home: Path | None, as_json: bool) -> None:
     from node.features.extras.documents import routes, schemas
     from node.features.memory.memory.commands.notes import check_copies
 
@@ -55,7 +53,7 @@ def _edit(
     check_copies(done, copies)
 
 
-def _render(shown: "DocumentShown") -> Iterator[str]:
+def _render(shown: DocumentShown) -> Iterator[str]:
     def write(value: Any) -> str:
         return json.dumps(value, ensure_ascii=False)
 

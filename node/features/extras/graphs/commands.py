@@ -112,7 +112,7 @@ def submit_graph(
     _end(ended, json)
 
 
-def _submit(client: "NodeClient", graph: dict[str, Any], named: "list[Named]") -> "GraphShown":
+def _submit(client: NodeClient, graph: dict[str, Any], named: list[Named]) -> GraphShown:
     """Upload the files that the graph names, then submit the graph."""
     import msgspec
 
@@ -126,7 +126,7 @@ def _submit(client: "NodeClient", graph: dict[str, Any], named: "list[Named]") -
     return client.graphs.submit(msgspec.convert({"graph": graph, "files": files}, GraphOrder))
 
 
-def _list_origins(graph: "Graph", name: str, named: "list[Named]") -> list[Path]:
+def _list_origins(graph: Graph, name: str, named: list[Named]) -> list[Path]:
     """For each task of the step `name`, return the local file that it processes, directly or
     through earlier steps. The step has `as_files`, so its results are saved as files.
     """
@@ -136,12 +136,12 @@ def _list_origins(graph: "Graph", name: str, named: "list[Named]") -> list[Path]
     ]
 
 
-def _plan_files(graph: "Graph", name: str, named: "list[Named]", out: Path, force: bool) -> Saved:
+def _plan_files(graph: Graph, name: str, named: list[Named], out: Path, force: bool) -> Saved:
     origins = [Path(os.path.abspath(each)) for each in _list_origins(graph, name, named)]
     return Saved(out / name, force, origins, Path(os.path.commonpath([x.parent for x in origins])))
 
 
-def _save_files(client: "NodeClient", step: "GraphStep", saved: Saved) -> None:
+def _save_files(client: NodeClient, step: GraphStep, saved: Saved) -> None:
     places = [saved.save_one(client, at, task.id or "") for at, task in enumerate(step.tasks)]
     if lost := [each["not_saved"] for each in places if "not_saved" in each]:
         raise Problem("unwritable", f"{len(lost)} files were not saved: {lost[0]}", remedy=_FETCH)
@@ -342,7 +342,7 @@ def cancel(
 # --- output ------------------------------------------------------------------------------------
 
 
-def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShown":
+def _follow(client: NodeClient, begun: GraphShown, json: bool) -> GraphShown:
     """Poll a graph until it has ended, and show its progress meanwhile."""
     found = begun
     told = ""
@@ -363,13 +363,13 @@ def _follow(client: "NodeClient", begun: "GraphShown", json: bool) -> "GraphShow
     return found
 
 
-def _end(ended: "GraphShown", json: bool, with_tasks: bool = False) -> None:
+def _end(ended: GraphShown, json: bool, with_tasks: bool = False) -> None:
     show(ended, json, lambda: render_graph(ended, with_tasks))
     if ended.state != "done":
         raise typer.Exit(1)
 
 
-def _render_head(graph: "GraphShown") -> list[str]:
+def _render_head(graph: GraphShown) -> list[str]:
     parts = [f"graph {shorten(graph.id)}", graph.name, graph.state]
     parts.append(f"{graph.paid} paid, {graph.budget} at most")
     lines = ["  ".join(part for part in parts if part)]
@@ -377,11 +377,11 @@ def _render_head(graph: "GraphShown") -> list[str]:
     return lines
 
 
-def render_graph(graph: "GraphShown", with_tasks: bool = False) -> list[str]:
+def render_graph(graph: GraphShown, with_tasks: bool = False) -> list[str]:
     """Render a graph's steps as a tree, each below the last step that it depends on."""
     rows: list[tuple[Any, ...]] = []
 
-    def add(steps: "list[GraphStep]", indent: str) -> None:
+    def add(steps: list[GraphStep], indent: str) -> None:
         for index, step in enumerate(steps):
             is_last = index == len(steps) - 1
             below = indent + ("   " if is_last else "│  ")
@@ -401,7 +401,7 @@ def render_graph(graph: "GraphShown", with_tasks: bool = False) -> list[str]:
     return [*_render_head(graph), *render_table(("step", "runs", "state", "paid", "task"), rows)]
 
 
-def _tell_state(step: "GraphStep") -> str:
+def _tell_state(step: GraphStep) -> str:
     counts = Counter(task.state for task in step.tasks)
     if len(counts) <= 1 and len(step.tasks) <= 1:
         return next(iter(counts), "waiting")

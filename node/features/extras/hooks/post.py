@@ -142,7 +142,7 @@ def read_retry_after(text: str, now_ms: int) -> float:
         else:
             date = parsedate_to_datetime(text)
             wait_s = date.replace(tzinfo=date.tzinfo or UTC).timestamp() - now_ms / 1000
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         return 0.0
     return min(max(wait_s, 0.0), RETRY_AFTER_S_MAX)
 

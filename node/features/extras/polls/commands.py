@@ -191,7 +191,7 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
         hint(f"your delegate: {found.delegate}", json)
 
 
-def _render(poll: "Poll") -> list[str]:
+def _render(poll: Poll) -> list[str]:
     voted = sum(poll.tally)
     threshold = poll.threshold_ppm / 10_000
     turnout = poll.turnout_ppm / 10_000
@@ -209,7 +209,7 @@ def _render(poll: "Poll") -> list[str]:
     return [*render_pairs(pairs), "", *render_table(("option", "weight", "share"), rows)]
 
 
-def _tell_state(poll: "Poll") -> str:
+def _tell_state(poll: Poll) -> str:
     if poll.state != "ended":
         if poll.state == "open" and poll.ends_ms is not None:
             return f"open until {tell_clock(poll.ends_ms)}"
@@ -225,7 +225,7 @@ def _tell_state(poll: "Poll") -> str:
     return "undecided: below the threshold"
 
 
-def _tell_ballot(poll: "Poll") -> str:
+def _tell_ballot(poll: Poll) -> str:
     if (ballot := poll.ballot) is None:
         if poll.own_weight == 0:
             return "you are not a voter"

@@ -191,13 +191,13 @@ def _list(
     show(found.allowances, json, lambda: render_table(("from", "to", "next", "pays"), rows))
 
 
-def _tell(proposal: "RulesProposal", json: bool) -> None:
+def _tell(proposal: RulesProposal, json: bool) -> None:
     show(proposal, json, lambda: _render(proposal))
     if proposal.members and not proposal.in_force:
         hint(f"other members run: econode rules consent {proposal.id[:16]}", json)
 
 
-def _render(proposal: "RulesProposal") -> list[str]:
+def _render(proposal: RulesProposal) -> list[str]:
     change = proposal.change
     waiting = f"{len(proposal.members)} of {proposal.needed} consents"
     paid = [("treasury", f"pays {x.to} {_tell_terms(x)}") for x in change.allowances]
@@ -208,7 +208,7 @@ def _render(proposal: "RulesProposal") -> list[str]:
     )
 
 
-def _tell_terms(terms: "AllowanceOrder") -> str:
+def _tell_terms(terms: AllowanceOrder) -> str:
     if not terms.amount:
         return "nothing any more"
     limit = f"at most {terms.share_ppm / 10_000:g}% of what exceeds {terms.keep}"

@@ -175,8 +175,8 @@ class RulesService:
 
 
 def _read_terms(wanted: schemas.AllowanceOrder) -> AllowanceTerms:
-    return AllowanceTerms(**asdict(wanted) | {"to": parse_peer_id(wanted.to)})
+    return AllowanceTerms(**{**asdict(wanted), "to": parse_peer_id(wanted.to)})
 
 
 def _describe_terms(terms: AllowanceTerms) -> schemas.AllowanceOrder:
-    return schemas.AllowanceOrder(**asdict(terms) | {"to": compute_peer_id(terms.to)})
+    return schemas.AllowanceOrder(**{**asdict(terms), "to": compute_peer_id(terms.to)})

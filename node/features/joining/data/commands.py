@@ -233,7 +233,7 @@ def _print_change(change: DataChange, as_json: bool) -> None:
 
 
 def _fetch_all_pages(
-    client: "NodeClient", namespace: str, key: str, peer: str | None
+    client: NodeClient, namespace: str, key: str, peer: str | None
 ) -> list[DataValue]:
     values: list[DataValue] = []
     cursor: str | None = None

@@ -141,7 +141,7 @@ class DataService:
     @contextmanager
     def watch(
         self, namespace: str, key: str, peer: str | None, wildcard: bool = False
-    ) -> "Iterator[DataWatch]":
+    ) -> Iterator[DataWatch]:
         """Watch a key's changes, at all peers or at one. With `wildcard`, `key` is a pattern."""
         watched = None if peer is None else _parse_peer(peer)
         watch = DataWatch(

@@ -71,7 +71,7 @@ def read_founder(answer: bytes) -> Founder | None:
     """Decode the answer from a founder's address; None if it is invalid."""
     try:
         return msgspec.json.decode(answer, type=Founder)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 
@@ -158,7 +158,7 @@ class Meeting:
                         if not part:
                             break
                         answer += part
-            except (OSError, trio.BrokenResourceError):
+            except OSError, trio.BrokenResourceError:
                 return  # that founder has not started yet
         if answer.startswith(HELLO):
             running.add(address)

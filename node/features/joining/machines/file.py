@@ -43,7 +43,7 @@ class MachinesFile(msgspec.Struct, frozen=True, kw_only=True):
     upheld: frozenset[Key] = frozenset()
     """The machines whose removal the owner has repeated here, which ends any doubt about it."""
 
-    def end_invitations(self) -> "MachinesFile":
+    def end_invitations(self) -> MachinesFile:
         ended = {id_: replace(terms, expires_ms=0) for id_, terms in self.invitations.items()}
         return replace(self, invitations=ended)
 

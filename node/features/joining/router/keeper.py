@@ -75,7 +75,7 @@ class PortKeeper:
             with trio.fail_after(REMOVAL_TIMEOUT_SECONDS):
                 async with self._lock:
                     await self._mapping.remove(self._router)
-        except (RouterError, trio.TooSlowError):
+        except RouterError, trio.TooSlowError:
             expires = f"it expires within {self._network.port_lease_s} s"
             logger.warning(
                 "the router did not remove the mapping of port %d; %s",

@@ -49,7 +49,7 @@ class PortMapping:
         self.is_permanent = False
         """Whether the router allows only mappings that never expire."""
 
-    async def renew(self, router: "Router") -> str:
+    async def renew(self, router: Router) -> str:
         """Make or renew the mapping. Returns the multiaddr at which it is reached."""
         host = _parse_public_address(router.route.gateway, await router.read_outside_address())
         self.host = str(host)
@@ -78,7 +78,7 @@ class PortMapping:
             ),
         )
 
-    async def remove(self, router: "Router") -> None:
+    async def remove(self, router: Router) -> None:
         """Delete the mapping, unless the port now belongs to somebody else."""
         if self.port is not None:
             entry = await _look_up(router, self.port)
@@ -90,7 +90,7 @@ class PortMapping:
                         raise
             self.port = None
 
-    async def _is_still_mapped(self, router: "Router", port: int) -> bool:
+    async def _is_still_mapped(self, router: Router, port: int) -> bool:
         try:
             if _forwards_to_us(router, await router.look_up(port)):
                 return True
@@ -104,7 +104,7 @@ class PortMapping:
         )
         return False
 
-    async def _reclaim_and_list_ports(self, router: "Router", *preferred: int) -> list[int]:
+    async def _reclaim_and_list_ports(self, router: Router, *preferred: int) -> list[int]:
         """List the outside ports that this node may ask the router for, in order of preference. A
         port that the router already forwards to this node comes first.
         """
@@ -124,7 +124,7 @@ class PortMapping:
                     free.append(port)
         return free
 
-    async def _add(self, router: "Router", port: int) -> None:
+    async def _add(self, router: Router, port: int) -> None:
         try:
             await router.add(port, self._label, 0 if self.is_permanent else self._lease_s)
         except Refused as refusal:
@@ -138,7 +138,7 @@ class PortMapping:
                 raise
 
 
-async def _look_up(router: "Router", port: int) -> "Entry | None":
+async def _look_up(router: Router, port: int) -> Entry | None:
     """The mapping of an outside port; None if it has none, or the router does not say."""
     try:
         return await router.look_up(port)
@@ -146,7 +146,7 @@ async def _look_up(router: "Router", port: int) -> "Entry | None":
         return None
 
 
-def _forwards_to_us(router: "Router", entry: "Entry") -> bool:
+def _forwards_to_us(router: Router, entry: Entry) -> bool:
     return (entry.host, entry.port) == (router.route.host, router.route.port)
 
 

@@ -70,7 +70,7 @@ def _read_gateway() -> str | None:
 def _read_macos_gateway() -> str | None:
     try:
         output = subprocess.run(_ROUTE_COMMAND, capture_output=True, text=True, timeout=5).stdout
-    except (OSError, subprocess.TimeoutExpired):
+    except OSError, subprocess.TimeoutExpired:
         return None
     match = re.search(r"gateway: (\d+(?:\.\d+){3})$", output, re.MULTILINE)
     return match[1] if match else None

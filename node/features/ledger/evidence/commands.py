@@ -179,7 +179,7 @@ def _render_proven(document: dict[str, Any]) -> list[str]:
     return render_pairs([("evidence", "sound"), *pairs])
 
 
-def _render(item: "EvidenceItem") -> list[str]:
+def _render(item: EvidenceItem) -> list[str]:
     pairs: list[tuple[str, Any]] = [
         ("offence", item.id),
         ("kind", item.kind),
@@ -195,13 +195,13 @@ def _render(item: "EvidenceItem") -> list[str]:
     return render_pairs(pairs)
 
 
-def _render_slot(item: "EvidenceItem") -> str:
+def _render_slot(item: EvidenceItem) -> str:
     *views, position = item.slot
     unit = "view" if item.statement in ("view_change", "new_view") else "position"
     return " ".join([f"{unit} {position}", *(f"in view {view}" for view in views)])
 
 
-def _describe_punished(item: "EvidenceItem") -> list[str]:
+def _describe_punished(item: EvidenceItem) -> list[str]:
     lines = []
     for penalty in item.punished:
         position_text = "" if penalty.position is None else f" at position {penalty.position}"

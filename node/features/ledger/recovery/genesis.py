@@ -9,7 +9,7 @@ from typing import Any
 
 import trio
 
-import node.links  # noqa: F401  (lets libp2p load on Python 3.14, and without a name server)
+import node.links  # noqa: F401  (lets libp2p load without coincurve, and without a name server)
 
 # isort: split
 from libp2p.network.stream.exceptions import StreamEOF, StreamError

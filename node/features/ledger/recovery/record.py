@@ -71,7 +71,7 @@ class Record(msgspec.Struct, frozen=True, kw_only=True):
     home's other files are yet to be rewound to it.
     """
 
-    def settle(self, committee: str, now_ms: int) -> "Record":
+    def settle(self, committee: str, now_ms: int) -> Record:
         """Return this record with the owner's decision to keep this node's history.
 
         The decision is dated late enough to cover all known splits, even one whose signers' clocks

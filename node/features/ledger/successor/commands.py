@@ -101,14 +101,14 @@ def _follow(
     _show_successor(node_home, json)
 
 
-def _has_founded(home: "Home") -> bool:
+def _has_founded(home: Home) -> bool:
     """Whether the home has founded a successor that has not run yet."""
     genesis = home.load_genesis()
     is_founder = genesis.get_member_keys() == (home.load_public_key(),)
     return is_founder and genesis.get_predecessor() is not None and not home.has_history()
 
 
-def _review_offer(home: "Home", offer: "Offer", accepts_differences: bool) -> None:
+def _review_offer(home: Home, offer: Offer, accepts_differences: bool) -> None:
     """Print how the offer differs from this node's ledger. Raises Problem if it is refused."""
     from identity.keys import compute_peer_id
 
@@ -128,7 +128,7 @@ def _review_offer(home: "Home", offer: "Offer", accepts_differences: bool) -> No
         raise Problem("successor-differs", _OBJECTIONS[offer.standing], remedy=remedy, status=409)
 
 
-def _confirm_and_switch(home: "Home", offer: "Offer", is_confirmed: bool) -> None:
+def _confirm_and_switch(home: Home, offer: Offer, is_confirmed: bool) -> None:
     from identity.keys import compute_peer_id
     from node.features.ledger.successor import switch
     from protocols.successor.founding import count_holdings, list_banned
@@ -155,7 +155,7 @@ def _confirm_and_switch(home: "Home", offer: "Offer", is_confirmed: bool) -> Non
     switch.finish(home)
 
 
-def _show_successor(home: "Home", as_json: bool) -> None:
+def _show_successor(home: Home, as_json: bool) -> None:
     from node.features.ledger.successor.switch import OFFER_FILE, find_archive
 
     genesis = home.load_genesis()

@@ -56,7 +56,7 @@ def _model(
     show(state, as_json, lambda: [make_printable(_describe(state, model.DEFAULT))])
 
 
-def _describe(state: "MeaningState", default: str) -> str:
+def _describe(state: MeaningState, default: str) -> str:
     if state.failure is not None:
         return f"searches go by words alone: {state.failure}"
     if state.model is None:

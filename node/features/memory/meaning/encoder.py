@@ -9,7 +9,7 @@ from typing import Any
 import numpy
 from numpy.typing import NDArray
 from safetensors.numpy import load_file
-from tokenizers import Tokenizer
+from tokenizers import Tokenizer, Truncation
 
 TOKENS_MAX = 256
 """The most tokens of a note or question that the model reads."""
@@ -35,9 +35,10 @@ class Encoder:
             name.removeprefix("bert."): numpy.asarray(values, numpy.float32)
             for name, values in load_file(folder / "model.safetensors").items()
         }
-        self._tokenizer = Tokenizer.from_file(str(folder / "tokenizer.json"))
-        self._tokenizer.no_padding()
-        self._tokenizer.enable_truncation(min(TOKENS_MAX, config["max_position_embeddings"]))
+        tokenizer = Tokenizer.from_file(folder / "tokenizer.json")
+        tokenizer.padding = None
+        tokenizer.truncation = Truncation(min(TOKENS_MAX, config["max_position_embeddings"]))
+        self._tokenizer = tokenizer.compile()
 
     def encode(self, texts: Sequence[str]) -> _Floats:
         """Return one unit vector for each text. The tokens of all texts are stacked into one

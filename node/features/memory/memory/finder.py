@@ -434,7 +434,7 @@ def _decode_value(text: str | None) -> Any:
     """Decode a note's JSON value. Invalid or too deeply nested JSON is returned as text."""
     try:
         value = None if text is None else msgspec.json.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return text
     return text if measure_depth(value) > VALUE_DEPTH_MAX else value
 

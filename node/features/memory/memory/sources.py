@@ -60,7 +60,7 @@ class Sources:
             proven = [
                 verify_bundle(decode_bundle(data), anchor, anchor.time_ms) for data in bundles
             ]
-        except (EconodeError, ValueError):
+        except EconodeError, ValueError:
             return None
         id_ = result.id.partition(".")[0]
         facts = [fact for bundle in proven for fact in bundle.facts]

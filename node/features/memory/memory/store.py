@@ -4,7 +4,7 @@ that it never delays consensus."""
 import sqlite3
 from collections.abc import Callable
 from pathlib import Path
-from typing import Concatenate, ParamSpec, TypeVar
+from typing import Concatenate
 
 import trio
 
@@ -13,9 +13,6 @@ from identity.keys import PrivateKey
 from node.features.memory.memory.tables import Tables
 from node.machine.disk_words import explain
 from node.problem import Problem
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Store:
@@ -48,7 +45,7 @@ class Store:
             raise self.last_failure or self._explain(OSError("it is closed"))
         return self.tables
 
-    async def run(
+    async def run[**P, T](
         self, work: Callable[Concatenate[Tables, P], T], *arguments: P.args, **keywords: P.kwargs
     ) -> T:
         """Run `work` in the store's thread, and return its result. Once begun, it is not cancelled.

@@ -35,7 +35,7 @@ def split_texts(body: bytes) -> list[tuple[int, bytes]]:
     fields = decode_fields(body)
     try:
         texts = msgspec.json.decode(fields.get("input", b""), type=list[msgspec.Raw])
-    except (ValueError, RecursionError):  # the input is a single text
+    except ValueError, RecursionError:  # the input is a single text
         return [(0, body)]
     has_large_other_fields = len(body) - len(fields["input"]) > BATCH_BYTES_MAX // 10
     # A list of numbers is a single input, given as token ids.

@@ -55,7 +55,7 @@ def _is_text_chat(meter: TokenMeter, request: Json) -> bool:
         contents = [message.get("content") for message in request["messages"]]
         parts = [part for content in contents if isinstance(content, list) for part in content]
         return all(part["type"] == "text" for part in parts)
-    except (TypeError, LookupError, AttributeError):
+    except TypeError, LookupError, AttributeError:
         return False  # the server will say what is wrong with the request
 
 

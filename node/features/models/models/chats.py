@@ -4,14 +4,12 @@ The messages are arranged so that every model's chat template accepts them: ther
 system message, at the start, and no role has two turns in a row.
 """
 
-from typing import NamedTuple, TypeVar
+from typing import NamedTuple
 
 import msgspec
 
 from node.features.models.models.nesting import Json
 from node.problem import Problem
-
-T = TypeVar("T")
 
 
 class Translation(NamedTuple):
@@ -107,7 +105,7 @@ def encode_chat(chat: Json) -> bytes:
     )
 
 
-def convert(value: object, kind: type[T], where: str = "") -> T:
+def convert[T](value: object, kind: type[T], where: str = "") -> T:
     """Convert a request, or its field `where`, to the type `kind`. Raises Problem."""
     try:
         return msgspec.convert(value, kind)

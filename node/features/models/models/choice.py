@@ -58,7 +58,7 @@ class Choice:
         self._awaited_seller: bytes | None = None
 
     @contextmanager
-    def join_queue(self, queue: "list[Choice]") -> Iterator[None]:
+    def join_queue(self, queue: list[Choice]) -> Iterator[None]:
         """During the block, let the older requests in `queue` go first."""
         self._queue = queue
         queue.append(self)

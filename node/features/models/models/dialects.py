@@ -53,7 +53,7 @@ async def rank(request: Json, post: Post, explain: Explain) -> bytes:
             raise explain(status, body)
         if body.lstrip().startswith(b"["):  # SGLang
             return _encode_results(rerank, msgspec.json.decode(body, type=list[_Scored]), {})
-    except (ValueError, LookupError):
+    except ValueError, LookupError:
         raise CallFailed("failed", "the seller's model server sent no valid ranking") from None
     return body
 

@@ -255,7 +255,7 @@ class Discovery:
             return response.json() if response.is_success else {}
         except httpx.HTTPError:
             return None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return {}
 
     def _fetch_list(self) -> dict[str, Any]:

@@ -69,7 +69,7 @@ async def _probe_ollama(request: Json, post: Post) -> bool | None:
     if "messages" in request:
         try:
             trial["messages"] = list(map(_convert_message, request["messages"]))
-        except (TypeError, LookupError, AttributeError, ValueError):
+        except TypeError, LookupError, AttributeError, ValueError:
             return None  # the server will say what is wrong with the request
         status, body = await post("../api/chat", trial | {"tools": request.get("tools")})
     else:

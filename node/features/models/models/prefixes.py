@@ -42,7 +42,7 @@ class _Prompt:
     tokens: int = 0
     expires_at: float = 0.0
 
-    def count_shared_blocks(self, other: "_Prompt") -> int:
+    def count_shared_blocks(self, other: _Prompt) -> int:
         shared = commonprefix([self.digests, other.digests])  # noqa: RUF071 (these are no paths)
         return len(shared) // _DIGEST_BYTES
 

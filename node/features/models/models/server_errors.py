@@ -113,7 +113,7 @@ def read_rejection(end: Unpaid) -> Problem:
     """The buyer's error for a rejected call: the server's own, if the seller has reported it."""
     try:
         report = msgspec.json.decode(end.report, type=_Report)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return explain_rejection(end)
     error = {
         key: _drop_controls(value) if isinstance(value, str) else value

@@ -239,7 +239,7 @@ class ModelService:
         receipt = await self.call(meter, None)
         try:
             return read_count(msgspec.json.decode(receipt.pieces[0]), "count") or None
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             return None
 
     async def call(self, meter: TokenMeter, deliver: Deliver | None) -> Receipt:

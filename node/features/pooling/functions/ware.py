@@ -139,7 +139,7 @@ class _FunctionWare:
             await work.emit(part)
 
     async def _run_turns(
-        self, context: RunContext, head: Head, items: Sequence[bytes], results: "_Results"
+        self, context: RunContext, head: Head, items: Sequence[bytes], results: _Results
     ) -> None:
         turn = context.turn
         buyer = context.buyer

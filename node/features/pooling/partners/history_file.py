@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Generic, TypeVar
 
 import msgspec
 import trio
@@ -10,10 +9,8 @@ import trio
 from node.machine.json_files import read_json, write_json
 from node.problem import Problem
 
-S = TypeVar("S", bound=msgspec.Struct)
 
-
-class HistoryFile(Generic[S]):
+class HistoryFile[S: msgspec.Struct]:
     """No decision depends on such a file, so a failure to read or write it is only a warning.
 
     `loss` tells the owner what a damaged file costs.

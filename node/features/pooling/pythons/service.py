@@ -61,7 +61,7 @@ def copy_entry_for(item: Capability, interpreter: Interpreter) -> OtherPython:
     prices and permissions.
     """
     version, specification = native.make_version_and_spec(interpreter.python)
-    fields = asdict(item) | {"version": version, "specification": specification}
+    fields = {**asdict(item), "version": version, "specification": specification}
     return OtherPython(**fields, interpreter=interpreter)
 
 

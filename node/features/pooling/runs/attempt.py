@@ -67,7 +67,7 @@ class Attempt:
         self._measured_at_s = self._measured_cpu_s = 0.0
         self._sampled_at_ms = self._sampled_cpu_ms = 0
 
-    async def supervise(self, execute: Callable[["Attempt"], Awaitable[Outcome]]) -> Outcome | None:
+    async def supervise(self, execute: Callable[[Attempt], Awaitable[Outcome]]) -> Outcome | None:
         """Execute the run, and give up its claim. None if it was killed; see `stopped_by`."""
         outcome = None
         try:

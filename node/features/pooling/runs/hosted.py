@@ -52,13 +52,13 @@ class BuyerRuns(dict[bytes, "HostedRun"]):
         """The size of all orders, logs and inputs."""
         self.with_checkout: set[HostedRun] = set()
 
-    def add(self, run: "HostedRun") -> None:
+    def add(self, run: HostedRun) -> None:
         self.remove(run.id)
         self[run.id] = run
         run.siblings = self
         self.stream_bytes += run.stream_bytes
 
-    def remove(self, id_: bytes) -> "HostedRun | None":
+    def remove(self, id_: bytes) -> HostedRun | None:
         if run := self.pop(id_, None):
             run.siblings = None
             self.stream_bytes -= run.stream_bytes

@@ -61,13 +61,13 @@ class SaleState(Enum):
 class Runner(Protocol):
     """Executes runs. The feature `exec` has one."""
 
-    def find_obstacle(self, sale: "Sale") -> str | None:
+    def find_obstacle(self, sale: Sale) -> str | None:
         """Why no run of this sale can start now; None if one can."""
 
-    def find_revocation(self, sale: "Sale") -> str | None:
+    def find_revocation(self, sale: Sale) -> str | None:
         """Why the sale must end; None if it may go on."""
 
-    async def execute(self, sale: "Sale", attempt: Attempt) -> Outcome:
+    async def execute(self, sale: Sale, attempt: Attempt) -> Outcome:
         """Prepare and start a run, and wait until its processes are gone."""
 
     async def collect(self, run: HostedRun) -> None:

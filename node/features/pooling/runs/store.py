@@ -7,7 +7,7 @@ import sqlite3
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Literal, TypeVar
+from typing import Literal
 
 import msgspec
 import trio
@@ -36,7 +36,6 @@ _FORMAT = Format(
     ),
 )
 _WHERE_KEY = "WHERE kind = ? AND peer = ? AND id = ?"
-_T = TypeVar("_T")
 
 
 class RunStore:
@@ -83,7 +82,7 @@ class RunStore:
             raise OSError(0, "its queue has lost the order")
         return rows[0][2]
 
-    async def read_all(self, kind: Kind, type_: type[_T]) -> list[tuple[bytes, bytes, _T]]:
+    async def read_all[T](self, kind: Kind, type_: type[T]) -> list[tuple[bytes, bytes, T]]:
         """The account, id and content of each record, the oldest first. Warns, and never raises."""
         if self.is_unreadable or not self._path.exists():
             return []
@@ -119,10 +118,10 @@ class RunStore:
         if self._damaged_count:
             yield f"{self._damaged_count} damaged records in {self._path} were skipped"
 
-    async def _select(
-        self, type_: type[_T], condition: str, values: tuple[object, ...]
-    ) -> list[tuple[bytes, bytes, _T]]:
-        def select() -> list[tuple[bytes, bytes, _T]]:
+    async def _select[T](
+        self, type_: type[T], condition: str, values: tuple[object, ...]
+    ) -> list[tuple[bytes, bytes, T]]:
+        def select() -> list[tuple[bytes, bytes, T]]:
             decode = msgspec.msgpack.Decoder(type_).decode
             query = f"SELECT peer, id, data FROM records {condition}"
             records = []
@@ -130,7 +129,7 @@ class RunStore:
                 for peer, id_, data in db.execute(query, values):
                     try:
                         records.append((peer, id_, decode(data)))
-                    except (msgspec.DecodeError, ValueError):
+                    except msgspec.DecodeError, ValueError:
                         self._damaged_count += 1
             return records
 

@@ -182,7 +182,7 @@ def _read_hours(text: str) -> str:
     raise typer.BadParameter(detail, param_hint="--hours")
 
 
-def _store(home: "Home", action: Action | None, buyers: str | None, changes: _Changes) -> None:
+def _store(home: Home, action: Action | None, buyers: str | None, changes: _Changes) -> None:
     """Put the changes into config.toml. Raises Problem."""
     from node.features.joining.invitations.commands.sharing import (
         describe_sharing,
@@ -203,7 +203,7 @@ def _store(home: "Home", action: Action | None, buyers: str | None, changes: _Ch
 
 
 def _change(
-    home: "Home", action: Action | None, buyers: str | None, changes: _Changes, as_json: bool
+    home: Home, action: Action | None, buyers: str | None, changes: _Changes, as_json: bool
 ) -> None:
     from node.client.client import connect
     from node.commands.running import find_node

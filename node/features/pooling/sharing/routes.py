@@ -1,9 +1,9 @@
 """Routes of the local API for sharing this machine."""
 
 from econode.schemas.peers import Trusted
+from econode.schemas.sharing import SharingState
 from node.features.pooling.sharing.schemas import PauseOrder
 from node.routes.route import Route
-from node.schemas.sharing import SharingState
 
 TRUSTED = Route("GET", "/v1/trusted", Trusted, right="read")
 RELOAD = Route(

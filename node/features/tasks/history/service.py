@@ -15,7 +15,7 @@ from identity.keys import compute_peer_id
 from node.features.tasks.history import schemas
 from node.features.tasks.tasks.descriptions import describe_task
 from node.features.tasks.tasks.waits import Waits
-from node.ledger.history import Newest, Row, find_ids, read_newest
+from node.ledger.history import Newest, find_ids, read_newest
 from node.pages import is_hex
 from node.place import Place
 from node.schemas.auction_summary import AuctionState, describe_summary
@@ -72,7 +72,7 @@ class HistoryService:
         )
         return schemas.AuctionHistory(counts=page.counts, auctions=auctions, next=page.next)
 
-    async def _read_page(
+    async def _read_page[Row: (TaskRow, AuctionRow)](
         self,
         kind: type[Row],
         states: Collection[str],

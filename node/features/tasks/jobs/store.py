@@ -12,7 +12,7 @@ import sqlite3
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import trio
@@ -50,7 +50,6 @@ _TABLES = (
     ),
     "CREATE INDEX open_tasks ON tasks (job) WHERE is_open",
 )
-T = TypeVar("T")
 
 
 class TaskEntry(msgspec.Struct, eq=False):
@@ -395,7 +394,7 @@ class JobStore:
                 self._db.close()
             self._db = None
 
-    async def _run_in_thread(self, work: Callable[[sqlite3.Connection], T]) -> T:
+    async def _run_in_thread[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
         def run() -> T:
             self._db = self._db or open_private(self.path, _TABLES, 1, "newer-jobs")
             return work(self._db)

@@ -7,7 +7,6 @@ requested as soon as the failure is in the log, because that node may go offline
 """
 
 from dataclasses import dataclass, fields
-from typing import TypeVar
 
 import trio
 
@@ -34,7 +33,6 @@ CONCURRENT_REQUESTS_MAX = 8
 ASK_AGAIN_SECONDS = 10.0
 """A node that could not be asked is not asked again for this long."""
 
-F = TypeVar("F", bound=Fact)
 
 _RUN_FAILURE_CODES = frozenset(
     {
@@ -194,7 +192,7 @@ class Failures(Woken):
             headline = f"{escape(row.reason)}, after {role} failed: {reason}"
         return _Cause(last.party, last.round, headline, reason)
 
-    async def _read_facts(self, row: TaskRow, kind: type[F]) -> list[F]:
+    async def _read_facts[F: Fact](self, row: TaskRow, kind: type[F]) -> list[F]:
         """The task's newest log events of one kind, newest first."""
         facts = await read_task_facts(self._place.node.ledger, self._place.id, row.task, kind)
         return [fact for _, fact in facts]

@@ -49,8 +49,8 @@ class TaskPlanner:
         demand = make_demand(capability.id, request.count, quote)
         plan = plan_tasks(place.chain.state, place.node.key.public, demand, supply.recent)
         return schemas.TaskPlan(
-            **dataclasses.asdict(plan)
-            | {
+            **{
+                **dataclasses.asdict(plan),
                 "position": place.chain.get_position(),
                 "capability": request.capability,
                 "count": request.count,

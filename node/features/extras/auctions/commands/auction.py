@@ -192,7 +192,7 @@ def _choose_side(kind: str, sell: bool, buy: bool) -> dict[str, Any]:
     return {"kind": kind, "direction": "forward" if sell else "reverse"}
 
 
-def _open(order: "AuctionOrder", home: Path | None, committee: str, json: bool) -> None:
+def _open(order: AuctionOrder, home: Path | None, committee: str, json: bool) -> None:
     import msgspec
 
     with open_client(home, committee) as client:

@@ -96,7 +96,7 @@ def verify(
     show(document, json, lambda: _render(document, verified))
 
 
-def _choose_anchor(genesis: Path | None, anchor: Path | None, home: Path | None) -> "Anchor | None":
+def _choose_anchor(genesis: Path | None, anchor: Path | None, home: Path | None) -> Anchor | None:
     """The trusted list of members, from a given file or the node's home; None without either."""
     is_named = genesis is not None or anchor is not None
     if is_named or open_home(home).genesis_path.exists():
@@ -104,7 +104,7 @@ def _choose_anchor(genesis: Path | None, anchor: Path | None, home: Path | None)
     return None
 
 
-def _check(file: Path, trusted: "Anchor | None") -> "VerifiedResult":
+def _check(file: Path, trusted: Anchor | None) -> VerifiedResult:
     """Verify a certificate file and return its result. Raises Problem if it proves nothing."""
     import time
 
@@ -153,7 +153,7 @@ def read_delivery(file: Path) -> bytes:
     return data
 
 
-def _describe(verified: "VerifiedResult", is_trusted: bool) -> dict[str, Any]:
+def _describe(verified: VerifiedResult, is_trusted: bool) -> dict[str, Any]:
     from node.schemas.facts import describe_fact
 
     proven = verified.proven
@@ -170,7 +170,7 @@ def _describe(verified: "VerifiedResult", is_trusted: bool) -> dict[str, Any]:
     }
 
 
-def _render(document: dict[str, Any], verified: "VerifiedResult") -> list[str]:
+def _render(document: dict[str, Any], verified: VerifiedResult) -> list[str]:
     result = document["result"]
     pairs = [
         ("result", "valid: winners and payments follow from the bids"),
@@ -185,7 +185,7 @@ def _render(document: dict[str, Any], verified: "VerifiedResult") -> list[str]:
     return render_pairs(pairs)
 
 
-def _list_awards(fact: "Awarded | AuctionEnded") -> list[str]:
+def _list_awards(fact: Awarded | AuctionEnded) -> list[str]:
     """One line per winner, with its lots and price; a task's auction has only one winner."""
     from crdt.facts import Awarded
     from identity.keys import compute_peer_id

@@ -24,7 +24,7 @@ _SEVERAL = re.compile(r":\s*[0-9][0-9 '._]*,|(?<![0-9]),\S|,[^\s0-9]")
 _NUMBER = re.compile(r"[-+0-9 '.,_]*")
 
 
-def parse_lots(texts: Sequence[str], text: str) -> "tuple[AuctionLot, ...]":
+def parse_lots(texts: Sequence[str], text: str) -> tuple[AuctionLot, ...]:
     """Parse the values of --lot; `text` describes the first lot. Raises BadParameter."""
     from node.features.extras.auctions.schemas import AuctionLot
 
@@ -65,7 +65,7 @@ def parse_bundle(text: str) -> tuple[str, int]:
     return names, _read_price(price, text, 1)
 
 
-def name_bundle(names: str, price: int, known: Sequence[str]) -> "AuctionBundle":
+def name_bundle(names: str, price: int, known: Sequence[str]) -> AuctionBundle:
     """Build a bundle from comma-separated lot names.
 
     The auction's `known` lots decide where to split, because a lot's name may contain commas.

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 PEER_CHARS = 16
 
 
-def render_summaries(auctions: "Sequence[AuctionSummary]") -> list[str]:
+def render_summaries(auctions: Sequence[AuctionSummary]) -> list[str]:
     head = (
         "auction",
         "state",
@@ -45,7 +45,7 @@ def render_summaries(auctions: "Sequence[AuctionSummary]") -> list[str]:
     return render_table(head, rows) if rows else ["no auctions"]
 
 
-def render_auction(auction: "Auction") -> list[str]:
+def render_auction(auction: Auction) -> list[str]:
     summary = auction.summary
     pairs: list[tuple[str, Any]] = [
         ("auction", summary.id),
@@ -86,7 +86,7 @@ def render_auction(auction: "Auction") -> list[str]:
     return lines
 
 
-def render_task(task: "Task") -> list[str]:
+def render_task(task: Task) -> list[str]:
     """Format the auction that assigns a task to a seller. Each attempt (round) at the task has a
     reverse auction with sealed bids, in which the second-best bid sets the price.
     """
@@ -105,7 +105,7 @@ def render_task(task: "Task") -> list[str]:
     return render_pairs([(name, value) for name, value in pairs if value != ""])
 
 
-def render_bundles(bundles: "Sequence[AuctionBundle]") -> str:
+def render_bundles(bundles: Sequence[AuctionBundle]) -> str:
     return "; ".join(f"{', '.join(each.lots)}: {each.price}" for each in bundles)
 
 
@@ -116,13 +116,13 @@ def render_time(time_ms: int) -> str:
     return f"{text} UTC, " + (f"in {left_s:.0f} s" if left_s > 0 else f"{-left_s:.0f} s ago")
 
 
-def _describe_lot(auction: "Auction", number: int) -> str:
+def _describe_lot(auction: Auction, number: int) -> str:
     lot = auction.terms.lots[number]
     limit = "at least" if auction.summary.direction == "forward" else "at most"
     return f"{lot.name}, {limit} {lot.limit}{': ' + lot.text if lot.text else ''}"
 
 
-def _list_terms(auction: "Auction") -> list[tuple[str, Any]]:
+def _list_terms(auction: Auction) -> list[tuple[str, Any]]:
     terms = auction.terms
     found = [
         ("cap", terms.cap),

@@ -68,8 +68,8 @@ def watch(
 
 
 def _follow(
-    client: "NodeClient", found: "Auction", start: int, to_result: bool, shown: "_Lines"
-) -> "Auction":
+    client: NodeClient, found: Auction, start: int, to_result: bool, shown: _Lines
+) -> Auction:
     """Show the auction's events from log position `start` until it ends; return its last state."""
     shown.show(found)
     if _has_ended(found, to_result):
@@ -89,7 +89,7 @@ def _follow(
     return found
 
 
-def _has_ended(found: "Auction", to_result: bool) -> bool:
+def _has_ended(found: Auction, to_result: bool) -> bool:
     return found.summary.ended_ms is not None or (to_result and bool(found.awards))
 
 
@@ -97,7 +97,7 @@ class _Lines:
     """Prints each update of a watched auction as a line at once, when the output is a file or a
     pipe."""
 
-    def show(self, found: "Auction") -> None:
+    def show(self, found: Auction) -> None:
         for line in render_auction(found):
             typer.echo(make_printable(line))
         sys.stdout.flush()
@@ -106,12 +106,12 @@ class _Lines:
         typer.echo(make_printable(describe_fact(time_ms, fact)))
         sys.stdout.flush()
 
-    def update(self, found: "Auction") -> None:
+    def update(self, found: Auction) -> None:
         """Nothing to do: `tell` has already printed the change."""
 
 
 class _JsonLines(_Lines):
-    def show(self, found: "Auction") -> None:
+    def show(self, found: Auction) -> None:
         import msgspec
 
         self._print({"auction": msgspec.to_builtins(found)})
@@ -128,7 +128,7 @@ class _Panel(_Lines):
     """Shows a watched auction on a terminal as a panel that is redrawn in place, and leaves the
     final state on screen."""
 
-    def __init__(self, found: "Auction") -> None:
+    def __init__(self, found: Auction) -> None:
         from rich.console import Console
         from rich.live import Live
 
@@ -139,7 +139,7 @@ class _Panel(_Lines):
             self, console=Console(), refresh_per_second=REFRESHES_PER_SECOND, transient=False
         )
 
-    def __enter__(self) -> "_Panel":
+    def __enter__(self) -> _Panel:
         self._live.start()
         return self
 
@@ -157,10 +157,10 @@ class _Panel(_Lines):
             lines = fit(lines, told, size.width, size.height - 1)
         return Text("\n".join([*lines, *([""] if told else []), *told]))
 
-    def show(self, found: "Auction") -> None:
+    def show(self, found: Auction) -> None:
         self._found = found
 
-    def update(self, found: "Auction") -> None:
+    def update(self, found: Auction) -> None:
         self._found = found
 
     def tell(self, time_ms: int, fact: dict[str, Any]) -> None:

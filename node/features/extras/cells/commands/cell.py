@@ -237,7 +237,7 @@ def _name_writer(
     show(done, json, lambda: render_pairs([*pairs, ("log position", done.position)]))
 
 
-def _describe(cell: "Cell") -> list[tuple[str, object]]:
+def _describe(cell: Cell) -> list[tuple[str, object]]:
     return [
         ("value", _render(cell)),
         ("revision", cell.revision),
@@ -247,11 +247,11 @@ def _describe(cell: "Cell") -> list[tuple[str, object]]:
     ]
 
 
-def _render(cell: "Cell") -> str:
+def _render(cell: Cell) -> str:
     return f"(base64) {cell.base64}" if cell.text is None else cell.text
 
 
-def _render_left(cell: "Cell") -> str:
+def _render_left(cell: Cell) -> str:
     if cell.left_ms is None:
         return "until deleted"
     return render_duration(cell.left_ms)

@@ -89,7 +89,7 @@ def read_wait(text: str | None) -> float | None:
 
 
 @contextlib.contextmanager
-def connect(home: Path | None, committee: str) -> Iterator["Node"]:
+def connect(home: Path | None, committee: str) -> Iterator[Node]:
     """Connect to the node with the Python client.
 
     The client's errors become a Problem; a lost lease exits with the code LOST.
@@ -109,7 +109,7 @@ def connect(home: Path | None, committee: str) -> Iterator["Node"]:
         raise Problem(error.type, error.detail, where=error.where, remedy=error.remedy) from None
 
 
-def run_under(lease: "Lease", command: list[str]) -> int:
+def run_under(lease: Lease, command: list[str]) -> int:
     """Run a command while the lease is held, and return its exit code.
 
     The lease is the time-limited hold on the lock, which the client keeps renewing. The command
@@ -151,7 +151,7 @@ def run_under(lease: "Lease", command: list[str]) -> int:
 
 def _start_guard(
     reading: int, command: list[str], variables: dict[str, str]
-) -> "subprocess.Popen[bytes]":
+) -> subprocess.Popen[bytes]:
     from node.machine.guard import FORWARDED_SIGNALS
     from node.machine.installation import make_command
 

@@ -55,7 +55,7 @@ def anomalies(
         )
 
 
-def _render(item: "AnomalyFound") -> tuple[str | int, ...]:
+def _render(item: AnomalyFound) -> tuple[str | int, ...]:
     subjects = " ".join(peer[-PEER_CHARS:] for peer in item.subjects) or "the committee"
     capability = shorten(item.capability, CAPABILITY_CHARS)
     if item.observed is None or item.since_ms is None:

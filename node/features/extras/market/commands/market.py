@@ -94,7 +94,7 @@ def _wishes(
         hint(f"these are {len(rows)} of {found.total} wishes: raise --limit", json)
 
 
-def _render_direct(prices: "Sequence[DirectPrice]") -> list[str]:
+def _render_direct(prices: Sequence[DirectPrice]) -> list[str]:
     def format_span(values: Sequence[float]) -> str:
         ends = (f"{end:,.2f}".removesuffix(".00") for end in (min(values), max(values)))
         return " to ".join(dict.fromkeys(ends))
@@ -252,13 +252,13 @@ def screens(
         )
 
 
-def _describe_market(item: "MarketPrice") -> str:
+def _describe_market(item: MarketPrice) -> str:
     if item.halted_until_ms is None:
         return "open"
     return f"halted until {_render_time(item.halted_until_ms)}"
 
 
-def _render_evidence(item: "ScreenEvidence") -> tuple[str, ...]:
+def _render_evidence(item: ScreenEvidence) -> tuple[str, ...]:
     numbers = " ".join(f"{name}={value}" for name, value in item.numbers.items())
     parties = " ".join(peer[-PEER_CHARS:] for peer in item.parties)
     return item.screen, parties, item.about or "", "yes" if item.suspicious else "no", numbers

@@ -288,7 +288,7 @@ def _parse_domain(
     return domain | {"low": low, "high": high, "step": step}
 
 
-def _describe(found: "Variable") -> list[tuple[str, Any]]:
+def _describe(found: Variable) -> list[tuple[str, Any]]:
     summary = found.summary
     terms = found.terms
     domain = f"{terms.low} to {terms.high} in steps of {terms.step}"
@@ -313,7 +313,7 @@ def _describe(found: "Variable") -> list[tuple[str, Any]]:
     return pairs + [("reported", peer) for peer in found.reported]
 
 
-def _render_event(event: "VariableEvent") -> tuple[Any, ...]:
+def _render_event(event: VariableEvent) -> tuple[Any, ...]:
     fact = event.fact
     who = fact.get("holder") or fact.get("member") or fact.get("sponsor") or ""
     told = ("value", "price", "reward_max", "objective_ppm", "outcome", "reward", "slashed")

@@ -2,7 +2,7 @@
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from node.commands.admin.home import choose_listening, make_files, put_genesis
 from node.commands.asking import is_attended
@@ -17,12 +17,10 @@ if TYPE_CHECKING:
     from node.home.folder import Home
     from protocols.invitation import Invitation
 
-T = TypeVar("T")
-
 
 def enter(
-    home: "Home",
-    invitation: "Invitation",
+    home: Home,
+    invitation: Invitation,
     listen: list[str],
     as_json: bool,
     stun: bool | None = None,
@@ -73,7 +71,7 @@ def enter(
 
 
 def _print_reply(
-    home: "Home", invitation: "Invitation", unreachable: Problem, *, may_ask: bool
+    home: Home, invitation: Invitation, unreachable: Problem, *, may_ask: bool
 ) -> Sequence[str]:
     """Print a reply, and return where to listen for the inviter. Raises Problem if none helps."""
     from node.home.config_file import load_config
@@ -95,7 +93,7 @@ def _print_reply(
     return load_config(home.config_path).network.listen
 
 
-def _run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
+def _run[T](function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
     """Run an async function in trio, and reduce an exception group to the error that matters to the
     user. The libraries' log lines about single attempts are suppressed."""
     import trio
@@ -109,7 +107,7 @@ def _run(function: Callable[..., Awaitable[T]], *arguments: Any) -> T:
         raise pick_error(error) from None
 
 
-def _is_set_up(home: "Home", invitation: "Invitation") -> bool:
+def _is_set_up(home: Home, invitation: Invitation) -> bool:
     """Whether an earlier attempt has set the home up with this genesis, without running the node.
     Raises Problem if the home has joined already, or belongs to another network."""
 
@@ -136,7 +134,7 @@ def _is_set_up(home: "Home", invitation: "Invitation") -> bool:
     return home.is_initialised()
 
 
-def _check_light(home: "Home", invitation: "Invitation") -> None:
+def _check_light(home: Home, invitation: Invitation) -> None:
     """Raise Problem if a light node is wanted but config.toml says otherwise. An existing
     config.toml is the owner's, and is not rewritten."""
     from node.home.config_file import load_config
@@ -151,7 +149,7 @@ def _check_light(home: "Home", invitation: "Invitation") -> None:
         )
 
 
-def _check_not_expired(invitation: "Invitation") -> None:
+def _check_not_expired(invitation: Invitation) -> None:
     from node.machine.clock import read_clock_ms
     from node.machine.local_time import tell_clock
 

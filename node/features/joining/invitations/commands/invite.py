@@ -158,7 +158,7 @@ def _invite_own(
         finish_inviting(node_home, client, issued, as_json)
 
 
-def _fit_credits(default_credits: int, client: "NodeClient", as_json: bool) -> int:
+def _fit_credits(default_credits: int, client: NodeClient, as_json: bool) -> int:
     """Choose an invitation's credits: the default, or less if the account has few free credits."""
     own = client.status().own
     if own is None or own.free < SPENDABLE:
@@ -172,7 +172,7 @@ def _fit_credits(default_credits: int, client: "NodeClient", as_json: bool) -> i
     return credits
 
 
-def _make_light(issued: "InvitationLine") -> "InvitationLine":
+def _make_light(issued: InvitationLine) -> InvitationLine:
     from msgspec.structs import replace
 
     from protocols.invitation import read_line, write_line
@@ -242,7 +242,7 @@ def remove_invitation(
     show(revoked, json, lambda: _describe(revoked))
 
 
-def _describe(revoked: "Invitation") -> list[str]:
+def _describe(revoked: Invitation) -> list[str]:
     return render_pairs(
         [
             ("id", revoked.id),

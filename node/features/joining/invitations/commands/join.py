@@ -204,8 +204,8 @@ def join(
 
 
 def _set_up(
-    home: "Home",
-    invitation: "Invitation",
+    home: Home,
+    invitation: Invitation,
     listen: list[str],
     roles: _Roles,
     no_start: bool,
@@ -245,7 +245,7 @@ def _list_nearby(has_options: bool, as_json: bool) -> None:
 
 
 def _refresh(
-    home: "Home", invitation: "Invitation", has_options: bool, stun: bool | None, as_json: bool
+    home: Home, invitation: Invitation, has_options: bool, stun: bool | None, as_json: bool
 ) -> bool:
     """Take the line's addresses. False if the user was told to repeat the command."""
     from node.features.joining.invitations.commands.refresh import refresh_addresses
@@ -254,14 +254,14 @@ def _refresh(
     return refresh_addresses(home, invitation, has_options, as_json)
 
 
-def _show_joined(home: "Home", credits: int, as_json: bool) -> None:
+def _show_joined(home: Home, credits: int, as_json: bool) -> None:
     hint(describe_sharing(home), as_json)
     document = {**describe_home(home), "credits": credits}
     show(document, as_json, lambda: render_pairs([*document.items(), ("home", home.path)]))
     hint(f"next: {render_command('up', home=home.path)}", as_json)
 
 
-def _start_again(start: Start, invitation: "Invitation", has_settings: bool) -> None:
+def _start_again(start: Start, invitation: Invitation, has_settings: bool) -> None:
     """Start the node with the settings and rights that it has now, whatever the options say."""
     from node.features.joining.invitations.commands.refresh import add_addresses
 
@@ -302,7 +302,7 @@ def _check_roles(
         split_buyers([buyers])
 
 
-def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
+def _print_notes(home: Home, is_selling: bool, as_json: bool) -> None:
     if serves_only_own(home):
         return
     if len(home.load_genesis().members) == 1:
@@ -315,7 +315,7 @@ def _print_notes(home: "Home", is_selling: bool, as_json: bool) -> None:
         hint("to sell work: econode share on", as_json)
 
 
-def read_invitation(text: str) -> "Invitation":
+def read_invitation(text: str) -> Invitation:
     """Parse an invitation's line, and check its addresses. Raises Problem."""
     from econode.text.quantities import Unclear
     from node.home.addresses import read_address
@@ -353,7 +353,7 @@ def _clean_line(text: str) -> str:
     return unquoted.strip(f" {_QUOTES}").replace("\N{EM DASH}", "--")
 
 
-def _choose_light(invitation: "Invitation", light: bool, member: bool) -> "Invitation":
+def _choose_light(invitation: Invitation, light: bool, member: bool) -> Invitation:
     from msgspec.structs import replace
 
     if light and member:
@@ -363,7 +363,7 @@ def _choose_light(invitation: "Invitation", light: bool, member: bool) -> "Invit
     return replace(invitation, light=light or (invitation.light and not member))
 
 
-def _has_joined(home: "Home", invitation: "Invitation") -> bool:
+def _has_joined(home: Home, invitation: Invitation) -> bool:
     """Whether the home's node has run in the invitation's network."""
     has_run = home.genesis_path.exists() and home.has_history()
     return has_run and home.load_genesis().compute_network_id() == invitation.network

@@ -101,7 +101,7 @@ def _run_launchctl(*words: str) -> None:
     _check(words[0], run_tool("launchctl", *words), remedy)
 
 
-def _check(verb: str, result: "CompletedProcess[str]", remedy: str) -> None:
+def _check(verb: str, result: CompletedProcess[str], remedy: str) -> None:
     if result.returncode:
         detail = f"`launchctl {verb}` has failed: {' '.join(result.stderr.split())}"
         raise Problem("service-failed", detail, remedy=remedy)

@@ -37,9 +37,7 @@ JoinMineOption = Annotated[
 ]
 
 
-def finish_inviting(
-    home: "Home", client: "NodeClient", issued: "InvitationLine", as_json: bool
-) -> None:
+def finish_inviting(home: Home, client: NodeClient, issued: InvitationLine, as_json: bool) -> None:
     """Let the inviter work for the new machines, and print the next steps."""
     from node.machine.local_time import tell_clock
 
@@ -59,7 +57,7 @@ def finish_inviting(
         )
 
 
-def check_mine(home: "Home", invitation: "Invitation", mine: bool) -> None:
+def check_mine(home: Home, invitation: Invitation, mine: bool) -> None:
     """Raise Problem unless both sides or neither have said --mine, and the home can do as asked."""
     from node.problem import Problem
 
@@ -80,7 +78,7 @@ def check_mine(home: "Home", invitation: "Invitation", mine: bool) -> None:
         _check_home(home, invitation.mine, invitation.light)
 
 
-def _check_home(home: "Home", ticket: "MachineTicket", is_light: bool) -> None:
+def _check_home(home: Home, ticket: MachineTicket, is_light: bool) -> None:
     from node.features.joining.machines.file import read_machines
     from node.features.joining.machines.rights import list_other_machines
     from node.home.config_file import load_config
@@ -106,7 +104,7 @@ def _check_home(home: "Home", ticket: "MachineTicket", is_light: bool) -> None:
     raise Problem("already-joined", detail, where=str(home.path), remedy=remedy, status=409)
 
 
-def settle_mine(home: "Home", invitation: "Invitation", share: bool | None, as_json: bool) -> None:
+def settle_mine(home: Home, invitation: Invitation, share: bool | None, as_json: bool) -> None:
     """Store the invitation's ticket, if it has one, for the node to present. Raises Problem."""
     from node.features.joining.machines.file import write_ticket
     from node.machine.local_time import tell_clock

@@ -51,7 +51,7 @@ This machine has a private address, {host}, which partners on the internet canno
 """
 
 
-def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> None:
+def settle_opening(home: Home, open_port: bool | None, *, may_ask: bool) -> None:
     """Put the owner's choice into config.toml. The caller holds the home's lock. Raises Problem."""
     from econode.machine.syncing import write_atomic
     from node.features.joining.router import ASKED_FILE
@@ -76,12 +76,12 @@ def settle_opening(home: "Home", open_port: bool | None, *, may_ask: bool) -> No
         write_atomic(asked_path, b"The owner has chosen whether to open a port: see config.toml.\n")
 
 
-def ask_stun(network: "Network") -> bool:
+def ask_stun(network: Network) -> bool:
     explain_question(_STUN_QUESTION.format(servers=" or ".join(network.stun_servers)))
     return bool(ask_yes("Ask for the outside address?"))
 
 
-def settle_stun(home: "Home", stun: bool | None, *, may_ask: bool = False) -> None:
+def settle_stun(home: Home, stun: bool | None, *, may_ask: bool = False) -> None:
     """Put the owner's choice into config.toml. Only a new node behind a router is asked."""
     from node.features.joining.router.way import find_gateway_route
     from node.home.config_edits import set_key
@@ -96,7 +96,7 @@ def settle_stun(home: "Home", stun: bool | None, *, may_ask: bool = False) -> No
         set_key(home.config_path, "network", "stun", stun)
 
 
-def tell_opening(client: "NodeClient", as_json: bool) -> "RouterPort | None":
+def tell_opening(client: NodeClient, as_json: bool) -> RouterPort | None:
     """Wait for the outcome of the node's first request to the router, which has a time limit; print
     and return it. None if the owner has not agreed to open a port. Raises Problem."""
     while (router := client.status().router) is not None and router.state == "asking":

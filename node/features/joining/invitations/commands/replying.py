@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _ACCEPT_SECONDS = 12.0
 
 
-def prepare_reply(home: "Home", invitation: "Invitation", *, may_ask: bool) -> str | None:
+def prepare_reply(home: Home, invitation: Invitation, *, may_ask: bool) -> str | None:
     """The reply's line; None if the inviter could not use one. Raises Problem."""
     import trio
 
@@ -78,7 +78,7 @@ def accept(
     show(document, json, lambda: [f"connected to {document['peer_id']}"])
 
 
-def _parse_reply(line: str, home: "Home") -> "JoinReply":
+def _parse_reply(line: str, home: Home) -> JoinReply:
     from node.home.distance import Distance, find_host_distance
     from protocols.rendezvous import InvalidReply, parse_reply
 
@@ -99,7 +99,7 @@ def _parse_reply(line: str, home: "Home") -> "JoinReply":
     return reply
 
 
-def _await_connection(client: "NodeClient", reply: "JoinReply") -> None:
+def _await_connection(client: NodeClient, reply: JoinReply) -> None:
     from identity.keys import compute_peer_id
 
     node_id = compute_peer_id(reply.node)

@@ -11,7 +11,7 @@ import re
 import threading
 import time
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from econode.text.quantities import format_count
 from node.commands.common import hint
@@ -30,10 +30,9 @@ _BOND_WAITS = (
 )
 _TASKS_HELD_MAX = 64
 _CONTAINER_ID = re.compile("[0-9a-f]{12}")
-T = TypeVar("T")
 
 
-def name_after_machine(home: "Home", as_json: bool) -> None:
+def name_after_machine(home: Home, as_json: bool) -> None:
     """Name a new node after the first part of its host name.
 
     If that is no valid name, or the id that an engine gave a container, the PeerId's end is used.
@@ -50,7 +49,7 @@ def name_after_machine(home: "Home", as_json: bool) -> None:
 
 
 def take_roles(
-    home: "Home", credits: int, offers: Sequence[str], member: bool, as_json: bool
+    home: Home, credits: int, offers: Sequence[str], member: bool, as_json: bool
 ) -> threading.Thread | None:
     """Once the node runs, make it a member (if `member`) and a seller of `offers`, as far as
     `credits` cover the bonds.
@@ -87,7 +86,7 @@ def take_roles(
     return None
 
 
-def _choose_bond(home: "Home", credits: int) -> int:
+def _choose_bond(home: Home, credits: int) -> int:
     """Choose a seller's bond: large enough to hold two tasks for each of the node's worker
     processes, but at most a tenth of `credits`, and at least the minimum bond.
     """
@@ -103,7 +102,7 @@ def _choose_bond(home: "Home", credits: int) -> int:
 
 
 def _post_bond_or_apply(
-    home: "Home", bond: int, member: bool, offers: Sequence[str], as_json: bool
+    home: Home, bond: int, member: bool, offers: Sequence[str], as_json: bool
 ) -> None:
     """Wait until the node responds and sees its credits in the log; then post the bond, or apply
     for a seat."""
@@ -132,7 +131,7 @@ def _post_bond_or_apply(
             hint(f"{role}: tasks arrive automatically", as_json)
 
 
-def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
+def keep_bond(home: Home, client: NodeClient, as_json: bool) -> None:
     """Top up the running node's bond to what a seller needs, once its account has credits."""
     from node.problem import Problem
 
@@ -159,20 +158,20 @@ def keep_bond(home: "Home", client: "NodeClient", as_json: bool) -> None:
             hint(f"no deposit, so nothing is sold: {problem.detail}; {problem.remedy}", False)
 
 
-def awaits_partners(client: "NodeClient") -> bool:
+def awaits_partners(client: NodeClient) -> bool:
     """Whether the node was restored from a backup, and does not know the current balances yet."""
     trading = client.status().trading
     return trading is not None and trading.code == "awaits-partners"
 
 
-def wait_for_node(home: "Home") -> "NodeClient":
+def wait_for_node(home: Home) -> NodeClient:
     """Wait until the node that this process starts responds, and return a client for it."""
     from node.client.client import connect
 
     return _poll(lambda: connect(home))
 
 
-def tell_dashboard(home: "Home", as_json: bool) -> None:
+def tell_dashboard(home: Home, as_json: bool) -> None:
     """Print the dashboard's URL. Its token is shown only on a terminal: logs are kept, and read by
     others."""
     from node.home.config_file import load_config
@@ -188,7 +187,7 @@ def tell_dashboard(home: "Home", as_json: bool) -> None:
         hint(f"dashboard: {url if has_terminal() else without_token}", as_json)
 
 
-def _poll(read: Callable[[], T]) -> T:
+def _poll[T](read: Callable[[], T]) -> T:
     """Poll `read`, ignoring Problems, until it returns a true value; return that value."""
     from node.problem import Problem
 

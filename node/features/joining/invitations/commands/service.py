@@ -37,7 +37,7 @@ def _make_service(name: str) -> Service:
     return LaunchdAgent(name) if sys.platform == "darwin" else SystemdUnit(name)
 
 
-def _find_service(home: "Home") -> Service:
+def _find_service(home: Home) -> Service:
     """The service for this home (data directory). Each home has its own."""
     path = home.path.resolve()
     is_default = path == (Path.home() / ".econode").resolve()
@@ -50,7 +50,7 @@ def require_manager() -> None:
     _make_service("econode").require_manager()
 
 
-def start_service(home: "Home") -> None:
+def start_service(home: Home) -> None:
     """Install and start the home's service, and wait until its node responds. Raises Problem."""
     from node.client.client import connect
 
@@ -122,7 +122,7 @@ def _down(
     show(document, json, lambda: ["stopped" if was_running else "the node was not running"])
 
 
-def _stop(home: "Home", *, drains: bool, is_confirmed: bool) -> bool:
+def _stop(home: Home, *, drains: bool, is_confirmed: bool) -> bool:
     """Stop the home's node, and wait until it has closed its files. False if none was running."""
     from node.commands.admin.shutdown import confirm_stop, drain_queue
     from node.commands.running import find_node, is_free

@@ -39,7 +39,7 @@ def write_private(path: Path, content: bytes) -> None:
     write_atomic(path, content, mode=0o600)
 
 
-def run_tool(*command: str) -> "subprocess.CompletedProcess[str]":
+def run_tool(*command: str) -> subprocess.CompletedProcess[str]:
     if shutil.which(command[0]) is None:
         return subprocess.CompletedProcess(command, 127, "", f"{command[0]} is not installed")
     return subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True)

@@ -51,7 +51,7 @@ You share this machine for Python functions. Buyers can now also bring whole pro
 """
 
 
-def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_ask: bool) -> bool:
+def settle_sharing(home: Home, share: bool | None, buyers: str | None, *, may_ask: bool) -> bool:
     """Store the owner's choice in the home (the node's data directory). Returns whether the owner
     has chosen to share, now or earlier. The caller holds the home's lock. Raises Problem.
     """
@@ -73,7 +73,7 @@ def settle_sharing(home: "Home", share: bool | None, buyers: str | None, *, may_
     return home.asked_path.exists() and bool(_list_function_offers(home))
 
 
-def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
+def record_sharing(home: Home, share: bool, buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or remove it. Raises Problem."""
     from econode.machine.syncing import write_atomic
     from node.home.config_edits import remove_offers, set_key
@@ -94,7 +94,7 @@ def record_sharing(home: "Home", share: bool, buyers: str | None) -> None:
     write_atomic(home.asked_path, b"The owner has chosen whether to share: see config.toml.\n")
 
 
-def share_with_own(home: "Home") -> None:
+def share_with_own(home: Home) -> None:
     """Offer functions and commands to the owner's machines, unless config.toml has an offer: each
     offer serves them. The caller must not hold the home's lock. Raises Problem."""
     from node.commands.peers.partners import reload_sharing
@@ -109,7 +109,7 @@ def share_with_own(home: "Home") -> None:
     hint("this machine now runs work for your other ones; to end that: econode share off", False)
 
 
-def serves_only_own(home: "Home") -> bool:
+def serves_only_own(home: Home) -> bool:
     """Whether config.toml has offers, and all name only this node as their buyer."""
     from node.home.config_file import load_config
 
@@ -117,13 +117,13 @@ def serves_only_own(home: "Home") -> bool:
     return {offer.buyers for offer in offers} == {(home.load_peer_id(),)}
 
 
-def _was_shared_by_mine(home: "Home") -> bool:
+def _was_shared_by_mine(home: Home) -> bool:
     from node.features.joining.machines.file import FILE
 
     return (home.path / FILE).exists() and serves_only_own(home)
 
 
-def require_fitness(home: "Home") -> None:
+def require_fitness(home: Home) -> None:
     """Raise Problem if this machine cannot be shared."""
     from node.problem import Problem
 
@@ -132,7 +132,7 @@ def require_fitness(home: "Home") -> None:
         raise Problem("cannot-share", f"{detail}: {obstacle}", status=409)
 
 
-def describe_sharing(home: "Home") -> str:
+def describe_sharing(home: Home) -> str:
     """Describe whose code config.toml lets this machine run, and how to change that."""
     from node.home.config_file import load_config
     from node.native.promise import PROGRAMS_ALLOWED
@@ -151,7 +151,7 @@ def describe_sharing(home: "Home") -> str:
     return f"sharing is on, for {audience}{programs}; to end it: econode share off"
 
 
-def _ask_about_programs(home: "Home") -> None:
+def _ask_about_programs(home: Home) -> None:
     """Ask whether functions may start programs, if the owner's offer lacks the key `programs`.
 
     The option --share does not count as consent to this. It may stand in a script that was written
@@ -167,7 +167,7 @@ def _ask_about_programs(home: "Home") -> None:
             set_programs_if_unset(home.config_path, TARGET, allowed=allowed)
 
 
-def _ask_about_commands(home: "Home") -> None:
+def _ask_about_commands(home: Home) -> None:
     """Ask an owner who began to share before there were commands."""
     from node.home.config_edits import set_key
     from node.home.config_file import load_config
@@ -180,14 +180,14 @@ def _ask_about_commands(home: "Home") -> None:
             set_key(home.config_path, "sharing", "commands", "on" if allowed else "off")
 
 
-def _list_function_offers(home: "Home") -> list["Capability"]:
+def _list_function_offers(home: Home) -> list[Capability]:
     from node.home.config_file import load_config
     from node.native.promise import TARGET
 
     return [offer for offer in load_config(home.config_path).capability if offer.target == TARGET]
 
 
-def _store_offer(home: "Home", buyers: str | None) -> None:
+def _store_offer(home: Home, buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or change whom an existing offer serves. Without
     `buyers`, a new offer serves everybody, but an existing one keeps its list of buyers.
     """
@@ -202,7 +202,7 @@ def _store_offer(home: "Home", buyers: str | None) -> None:
         set_buyers(home.config_path, TARGET, split_buyers([buyers]))
 
 
-def _find_obstacle(home: "Home") -> str | None:
+def _find_obstacle(home: Home) -> str | None:
     from node.home.config_file import load_config
     from node.native.fitness import check_fitness
     from node.problem import Problem
@@ -216,7 +216,7 @@ def _find_obstacle(home: "Home") -> str | None:
     return None
 
 
-def _ask(home: "Home") -> bool | None:
+def _ask(home: Home) -> bool | None:
     """Ask whether to share this machine. None if the input ends without an answer."""
     explain_question(_QUESTION.format(network=make_printable(home.load_genesis().name)))
     return ask_yes("Share this machine?")

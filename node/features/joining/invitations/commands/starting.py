@@ -36,11 +36,11 @@ class Start(NamedTuple):
     bond is topped up. `conclude` prints the end of the greeting.
     """
 
-    home: "Home"
+    home: Home
     as_json: bool
     is_service: bool
     take_roles: Callable[[], threading.Thread | None] | None = None
-    conclude: Callable[["NodeClient"], None] | None = None
+    conclude: Callable[[NodeClient], None] | None = None
 
 
 def start_node(start: Start) -> int:
@@ -59,12 +59,12 @@ def start_node(start: Start) -> int:
     return run_home(home, config)
 
 
-def _greet_while_running(start: Start, config: "Config") -> None:
+def _greet_while_running(start: Start, config: Config) -> None:
     with suppress(Problem):  # the node has stopped meanwhile, and reports that itself
         _greet(start, config)
 
 
-def _greet(start: Start, config: "Config") -> None:
+def _greet(start: Start, config: Config) -> None:
     as_json = start.as_json
     with wait_for_node(start.home) as client:
         tell_dashboard(start.home, as_json)
@@ -89,7 +89,7 @@ def _greet(start: Start, config: "Config") -> None:
         roles.join()
 
 
-def _top_up_bond(start: Start, config: "Config") -> threading.Thread | None:
+def _top_up_bond(start: Start, config: Config) -> threading.Thread | None:
     def top_up() -> None:
         with wait_for_node(start.home) as client, suppress(Problem):  # as in the greeting
             keep_bond(start.home, client, start.as_json)

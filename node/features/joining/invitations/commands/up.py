@@ -128,7 +128,7 @@ def _check_buyers(buyers: str | None, share: bool | None) -> None:
         split_buyers([buyers])
 
 
-def _complete_home(home: "Home", listen: list[str], address: str | None, as_json: bool) -> None:
+def _complete_home(home: Home, listen: list[str], address: str | None, as_json: bool) -> None:
     from node.home.addresses import check_dialable, find_dialable
     from node.home.config_edits import set_key
     from protocols.genesis import derive_network_name
@@ -149,7 +149,7 @@ def _complete_home(home: "Home", listen: list[str], address: str | None, as_json
         hint(f"created the network {genesis.name} in {home.path}", as_json)
 
 
-def _store_relay(home: "Home", relay: str | None) -> None:
+def _store_relay(home: Home, relay: str | None) -> None:
     from econode.text.quantities import Unclear
     from identity.keys import compute_peer_id
     from node.home.addresses import parse_relay
@@ -164,7 +164,7 @@ def _store_relay(home: "Home", relay: str | None) -> None:
     set_key(home.config_path, "network", "relays", [f"{compute_peer_id(key)}@{address}"])
 
 
-def _print_document(home: "Home", client: "NodeClient") -> None:
+def _print_document(home: Home, client: NodeClient) -> None:
     invitation = _try_inviting(home, client)
     if invitation:
         warn_of_bridge(invitation.line, False)
@@ -172,7 +172,7 @@ def _print_document(home: "Home", client: "NodeClient") -> None:
     show(describe_home(home) | links | {"router": client.status().router}, True, list)
 
 
-def _try_inviting(home: "Home", client: "NodeClient") -> "InvitationLine | None":
+def _try_inviting(home: Home, client: NodeClient) -> InvitationLine | None:
     from node.problem import Problem
 
     try:
@@ -182,7 +182,7 @@ def _try_inviting(home: "Home", client: "NodeClient") -> "InvitationLine | None"
         return None
 
 
-def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
+def _invite(home: Home, client: NodeClient) -> InvitationLine | None:
     """The invitation that `econode up` prints for a founder who is still alone: the open one that
     an earlier `up` made, or else a new one.
 
@@ -214,7 +214,7 @@ def _invite(home: "Home", client: "NodeClient") -> "InvitationLine | None":
     return created
 
 
-def _print_invitation(home: "Home", client: "NodeClient") -> None:
+def _print_invitation(home: Home, client: NodeClient) -> None:
     """Print the invitation last, and set apart, since it is what a founder has to pass on."""
     if (issued := _try_inviting(home, client)) is None:
         hint("to invite somebody: econode invite", False)
@@ -238,7 +238,7 @@ def _print_invitation(home: "Home", client: "NodeClient") -> None:
     hint("For an invitation with other terms: econode invite --help", False)
 
 
-def _describe_addresses(issued: "InvitationLine", preferred: str, outside: str | None) -> str:
+def _describe_addresses(issued: InvitationLine, preferred: str, outside: str | None) -> str:
     from node.home.addresses import describe_reach, render_host_port
     from protocols.invitation import read_line
 

@@ -21,7 +21,7 @@ _CONNECT_SECONDS_MAX = 15.0
 _POLL_SECONDS = 0.3
 
 
-def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
+def offer_upgrade(client: NodeClient, as_json: bool) -> None:
     """Ask whether to upgrade if a user is at the terminal; otherwise print the command for it."""
     from node.problem import Problem
 
@@ -53,7 +53,7 @@ def offer_upgrade(client: "NodeClient", as_json: bool) -> None:
         hint(f"not upgraded: {problem.detail}; to try again: {command}", False)
 
 
-def _await_partners(client: "NodeClient") -> "Upgrades":
+def _await_partners(client: NodeClient) -> Upgrades:
     """Give the partners a moment to connect to this node, which has only just started."""
     deadline = time.monotonic() + _CONNECT_SECONDS_MAX
     while (upgrades := client.upgrades()).unreachable and time.monotonic() < deadline:
@@ -61,7 +61,7 @@ def _await_partners(client: "NodeClient") -> "Upgrades":
     return upgrades
 
 
-def _await_announcement(client: "NodeClient") -> None:
+def _await_announcement(client: NodeClient) -> None:
     """Wait until the node has announced to the committee the newest version of the rules that it
     supports, which it does when it starts. A member can consent only to a version that it has
     announced.

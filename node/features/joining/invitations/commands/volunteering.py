@@ -29,7 +29,7 @@ A network needs no single machine once four of them keep its ledger.
 """
 
 
-def has_volunteered(home: "Home") -> bool:
+def has_volunteered(home: Home) -> bool:
     """Whether the owner has offered to help keep the ledger. Raises Problem."""
     from node.features.joining.seats.file import read_seats
 
@@ -37,7 +37,7 @@ def has_volunteered(home: "Home") -> bool:
     return request is not None and request.is_volunteer
 
 
-def record_volunteer_choice(home: "Home", volunteer: bool | None, *, may_ask: bool) -> None:
+def record_volunteer_choice(home: Home, volunteer: bool | None, *, may_ask: bool) -> None:
     """Store the owner's choice in the home (the node's data directory); the node applies once it
     runs. The caller holds the home's lock. Raises Problem.
     """

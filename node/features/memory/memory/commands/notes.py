@@ -321,7 +321,7 @@ def _useful(
     )
 
 
-def check_copies(written: "NotesWritten", wanted: int) -> None:
+def check_copies(written: NotesWritten, wanted: int) -> None:
     if written.copies < wanted:
         raise Problem(
             "too-few-copies",
@@ -354,7 +354,7 @@ def _parse_date_ms(text: str | None) -> int | None:
         if text is None:
             return None
         return round(datetime.fromisoformat(text).timestamp() * 1000)
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise typer.BadParameter(f"expected a date such as 2026-07-01, got {text!r}") from None
 
 
@@ -365,7 +365,7 @@ def _quote(text: str) -> list[str]:
     return [f"  | {line}" for line in text.expandtabs().splitlines()]
 
 
-def _list_flags(note: "NoteShown") -> Iterator[str]:
+def _list_flags(note: NoteShown) -> Iterator[str]:
     yield "trusted" if note.trusted else "untrusted"
     if note.agent is not None:
         yield f"agent {note.agent!r}"
@@ -379,7 +379,7 @@ def _list_flags(note: "NoteShown") -> Iterator[str]:
         yield "cites a closed author"
 
 
-def _show_notes(page: "Notes", as_json: bool) -> None:
+def _show_notes(page: Notes, as_json: bool) -> None:
     def render() -> Iterator[str]:
         for note in page.notes:
             head = (shorten(note.id), note.author, tell_day(note.written_ms))
@@ -392,7 +392,7 @@ def _show_notes(page: "Notes", as_json: bool) -> None:
         hint("no notes", as_json)
 
 
-def _list_fields(note: "NoteShown") -> list[tuple[str, Any]]:
+def _list_fields(note: NoteShown) -> list[tuple[str, Any]]:
     import json
 
     times = {"written": note.written_ms, "valid from": note.valid_from_ms}

@@ -250,7 +250,7 @@ def _make_settings(
 
 def _call_and_show(
     route: str, home: Path | None, as_json: bool, body: Any = None, **query: str
-) -> "Space":
+) -> Space:
     """Call the API route with the name `route`, then print and return the space in its response."""
     from node.features.memory.memory import routes
 
@@ -260,7 +260,7 @@ def _call_and_show(
     return space
 
 
-def _render(space: "Space") -> list[str]:
+def _render(space: Space) -> list[str]:
     pairs = [("name", space.name), ("address", space.address or "none"), ("kind", space.kind)]
     pairs += [
         ("notes", f"{space.notes} live, {space.conflicts} in conflict, {space.missing} to come")

@@ -19,7 +19,7 @@ _Space = Annotated[str, typer.Option("--space", metavar="NAME", help="The space 
 
 
 @contextmanager
-def _open_space(home: Path | None, space: str) -> Iterator[tuple["BlockingMemory", str]]:
+def _open_space(home: Path | None, space: str) -> Iterator[tuple[BlockingMemory, str]]:
     """Yield a client for the space, and this node's PeerId."""
     import econode
 

@@ -119,7 +119,7 @@ def _find_bad_json(request: Json, said: Said) -> str:
 def _fits(text: str, *schemas: Any) -> bool:
     try:
         value = msgspec.json.decode(text)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return all(fits_schema(value, schema) for schema in schemas if isinstance(schema, dict))
 

@@ -91,4 +91,4 @@ def compute_excess(
 
 def do_agree(one: Sequence[Spread], other: Sequence[Spread]) -> bool:
     """Whether two copies' spreads for the same spots are as near as honest ones."""
-    return fmean(map(measure_distance, one, other)) <= _HONEST_DISTANCE
+    return fmean(map(measure_distance, one, other, strict=False)) <= _HONEST_DISTANCE

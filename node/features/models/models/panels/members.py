@@ -2,7 +2,6 @@
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
-from typing import TypeVar
 
 import msgspec
 import trio
@@ -14,7 +13,6 @@ from node.features.models.models.nesting import Json
 from node.problem import Problem
 from protocols.calls.rates import MICRO
 
-T = TypeVar("T")
 AskModel = Callable[[bytes], Awaitable[Receipt]]
 """Has a chat answered whole. Raises Problem."""
 CALLS_AT_ONCE = 8
@@ -59,7 +57,7 @@ class Members:
         self._requirements = requirements
         self.replies: list[Reply] = []
 
-    def without_requirements(self) -> "Members":
+    def without_requirements(self) -> Members:
         """The same members, with the same list of replies."""
         members = Members(self._ask, "")
         members.replies = self.replies
@@ -81,7 +79,7 @@ class Members:
         self.replies.append(Reply(model, role, said, receipt, problem))
         return self.replies[-1]
 
-    async def ask_all(self, calls: Iterable[tuple[T, str, Json]], role: str) -> dict[T, Reply]:
+    async def ask_all[T](self, calls: Iterable[tuple[T, str, Json]], role: str) -> dict[T, Reply]:
         """Each call has a key, a model and a request. The result has their order."""
         calls = list(calls)
         replies: dict[T, Reply] = {}

@@ -1,7 +1,6 @@
 """The requests that the buyer's node itself sends to a command's seller."""
 
 from collections.abc import Iterable, Iterator
-from typing import TypeVar
 
 import trio
 
@@ -15,7 +14,6 @@ from node.features.pooling.exec.buyer.purchases import CommandPurchases
 from node.features.tasks.jobs.store import Job
 from node.problem import Problem
 
-_T = TypeVar("_T")
 _RETRY_SECONDS = 0.25
 _OUTAGE_SECONDS = 30.0
 
@@ -29,14 +27,14 @@ class AskedSeller:
         self.peer = peer
         self.key = parse_peer_id(peer)
 
-    async def request(self, request: messages.Request, response_type: type[_T]) -> _T:
+    async def request[T](self, request: messages.Request, response_type: type[T]) -> T:
         response = await self._exchange(messages.encode(request))
         return decode_response(response, response_type, self.make_problem)
 
-    def ask(self, request: messages.Request, response_type: type[_T]) -> _T:
+    def ask[T](self, request: messages.Request, response_type: type[T]) -> T:
         return trio.from_thread.run(self.request, request, response_type)
 
-    def ask_all(self, requests: Iterable[bytes], response_type: type[_T]) -> Iterator[_T]:
+    def ask_all[T](self, requests: Iterable[bytes], response_type: type[T]) -> Iterator[T]:
         for request in requests:
             response = trio.from_thread.run(self._exchange, request)
             yield decode_response(response, response_type, self.make_problem)

@@ -75,7 +75,7 @@ class Inspector:
             with trio.fail_after(_REPLY_SECONDS):
                 data = await self._purchases.forward_request(seller, job, request)
             response: Inspection | Refusal = messages.decode(data, Inspection | Refusal)
-        except (trio.TooSlowError, Problem):
+        except trio.TooSlowError, Problem:
             return "the partner cannot be reached"
         except InvalidBytes:
             return "the partner's response cannot be read"

@@ -106,7 +106,7 @@ async def serve_line(services: ServiceSet, scope: Scope, receive: Receive, send:
 class _LinePurchases:
     """Notes whether a line belongs to the `exec` that attends the job, or only to a reader."""
 
-    def __init__(self, purchases: "CommandPurchases") -> None:
+    def __init__(self, purchases: CommandPurchases) -> None:
         self._purchases = purchases
         self.is_attending = False
 
@@ -348,7 +348,7 @@ class CommandPurchases:
             with trio.fail_after(_LOG_TIMEOUT_SECONDS):
                 response = await self.forward_request(parse_peer_id(command.seller), job, request)
             progress: Progress = messages.decode(response, Progress)
-        except (trio.TooSlowError, InvalidBytes):
+        except trio.TooSlowError, InvalidBytes:
             raise Problem("seller-failed", "it has sent no log", status=502) from None
         if not progress.is_known:
             raise Problem("not-found", "it does not have this command", status=404)

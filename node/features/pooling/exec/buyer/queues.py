@@ -50,7 +50,7 @@ class QueueViews:
             with trio.fail_after(_REPLY_SECONDS):
                 data = await self._node.services[Channel].ask(seller, bytes(32), request)
             response: QueueListing | Refusal = messages.decode(data, QueueListing | Refusal)
-        except (trio.TooSlowError, Problem):
+        except trio.TooSlowError, Problem:
             return "it cannot be reached"
         except InvalidBytes:
             return "its answer cannot be read"

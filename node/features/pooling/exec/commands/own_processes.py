@@ -19,7 +19,7 @@ _POLL_SHARE = 0.02
 """Measuring reads all of /proc, and may take this share of a core."""
 
 
-def supervise(process: "subprocess.Popen[bytes]", time_limit_s: int, memory_bytes: int) -> Outcome:
+def supervise(process: subprocess.Popen[bytes], time_limit_s: int, memory_bytes: int) -> Outcome:
     """Wait for a process that leads a session of its own. A limit of 0 is none."""
     began_s = time.monotonic()
     peak_bytes = 0
@@ -48,13 +48,13 @@ def supervise(process: "subprocess.Popen[bytes]", time_limit_s: int, memory_byte
     )
 
 
-def _has_ended(process: "subprocess.Popen[bytes]", timeout_s: float) -> bool:
+def _has_ended(process: subprocess.Popen[bytes], timeout_s: float) -> bool:
     with suppress(subprocess.TimeoutExpired):
         process.wait(timeout_s)
     return process.returncode is not None
 
 
-def _end(process: "subprocess.Popen[bytes]", number: int) -> None:
+def _end(process: subprocess.Popen[bytes], number: int) -> None:
     with suppress(ProcessLookupError, PermissionError):  # macOS refuses a group of zombies
         os.killpg(process.pid, number)
     _has_ended(process, TERM_SECONDS)

@@ -71,7 +71,7 @@ class Snapshot:
         for keys in batch_keys(list_keys(self._small)):
             self._store.put(dict(zip(keys, originals.read(keys), strict=True)))
 
-    def open_chunks(self, originals: LocalChunks) -> "_SnapshotChunks":
+    def open_chunks(self, originals: LocalChunks) -> _SnapshotChunks:
         return _SnapshotChunks(self._store, originals)
 
     def close(self) -> None:

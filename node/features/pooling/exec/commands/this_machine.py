@@ -12,19 +12,19 @@ if TYPE_CHECKING:
 
 
 class ThisMachine:
-    def count_slots(self, sweep: "Sweep") -> int:
+    def count_slots(self, sweep: Sweep) -> int:
         from node.features.pooling.exec.commands.local_runs import count_slots
 
         return count_slots(sweep)
 
     def open_place(
-        self, packed: "PackedSweep", attendance: "Attendance", cleanup: ExitStack
-    ) -> "HomePlace":
+        self, packed: PackedSweep, attendance: Attendance, cleanup: ExitStack
+    ) -> HomePlace:
         from node.features.pooling.exec.commands.local_runs import LocalRuns
 
         return LocalRuns(packed, attendance, cleanup)
 
-    def make_witness(self, job: "OpenJob", task: "Task") -> "Witness":
+    def make_witness(self, job: OpenJob, task: Task) -> Witness:
         from node.features.pooling.exec.commands.own_witness import OwnWitness
 
         return OwnWitness(job.options, task)

@@ -2,7 +2,7 @@
 
 import inspect
 from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, TypeVar
+from typing import Annotated, Any
 
 import typer
 
@@ -13,7 +13,6 @@ from econode.exec.describe.options import OPTIONS, Options
 from econode.problem import Problem
 from node.commands.reading import read_id
 
-_F = TypeVar("_F", bound=Callable[..., Any])
 _OFFERED = list_offered(Interface.CLI)
 
 
@@ -39,7 +38,7 @@ def _is_plain_switch(field: str) -> bool:
     return _OFFERED[field].form is forms.SWITCH and "/" not in _OFFERED[field].name
 
 
-def add_options(command: _F) -> _F:
+def add_options[F: Callable[..., Any]](command: F) -> F:
     """Replace a function's `**` parameter by one for each option, under the name of its field."""
     first, *others, _ = inspect.signature(command).parameters.values()
     keyword = inspect.Parameter.POSITIONAL_OR_KEYWORD

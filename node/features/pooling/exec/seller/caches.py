@@ -83,7 +83,7 @@ class HomeCaches:
             path.chmod(0o700)
             size = folders.measure([path], ENTRIES_MAX, is_counted)
             forget_deletions(path)  # they would hide files of later images, too
-        except (folders.Unmeasurable, OSError):
+        except folders.Unmeasurable, OSError:
             size = 0
         if not size:
             folders.remove(path)

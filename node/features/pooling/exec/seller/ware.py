@@ -100,7 +100,7 @@ class CommandSales(StoredWare):
         try:
             head, (item,) = decode_input(data)
             order: Order = messages.decode(item, Order)
-        except (InvalidPack, InvalidBytes, ValueError):
+        except InvalidPack, InvalidBytes, ValueError:
             return True  # `_sell` rejects it, and names the cause
         rate = posted.per_output if order.rate is None else order.rate
         if named != Rates(0, 0, raise_rate(rate, order.bid)).scale_to_cores(head.cores):

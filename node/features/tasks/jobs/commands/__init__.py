@@ -159,7 +159,7 @@ def _cancel(
     show(documents if len(jobs) > 1 else documents[0], json, lambda: lines)
 
 
-def _cancel_one(client: "NodeClient", job: str, is_brief: bool) -> tuple[object, list[str]]:
+def _cancel_one(client: NodeClient, job: str, is_brief: bool) -> tuple[object, list[str]]:
     """The document for --json, and the lines for a person. Raises Problem."""
     from node.commands.queues import cancel_guest
     from node.features.tasks.jobs.routes import CANCEL, SHOW
@@ -183,7 +183,7 @@ def _cancel_one(client: "NodeClient", job: str, is_brief: bool) -> tuple[object,
     return shown, [f"cancelled job {shorten(shown.id)}"] if is_brief else _render_job(shown)
 
 
-def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
+def _render_list(jobs: Sequence[JobShown]) -> list[str]:
     """Columns that are empty for all jobs are left out, so that the table fits more terminals."""
     if not jobs:
         return ["no jobs"]
@@ -193,7 +193,7 @@ def _render_list(jobs: Sequence["JobShown"]) -> list[str]:
     return common.render_table(columns, cells, _OPTIONAL_COLUMNS)
 
 
-def _render_job(job: "JobShown", usage: Sequence[tuple[str, object]] = ()) -> list[str]:
+def _render_job(job: JobShown, usage: Sequence[tuple[str, object]] = ()) -> list[str]:
     pairs: list[tuple[str, object]] = [
         (name, value) for name, value in _describe(job).items() if value is not None
     ]
@@ -219,7 +219,7 @@ def _label_note(note: str) -> list[tuple[str, object]]:
     return [("other bid" if label == "bid" else label, text)]
 
 
-def _describe(job: "JobShown") -> dict[str, object]:
+def _describe(job: JobShown) -> dict[str, object]:
     done = job.done if job.total is None else f"{job.done} of {job.total}"
     return {
         "job": shorten(job.id),
@@ -244,7 +244,7 @@ def _describe(job: "JobShown") -> dict[str, object]:
     }
 
 
-def _name_partners(job: "JobShown") -> str | None:
+def _name_partners(job: JobShown) -> str | None:
     if job.command:
         return name_end(job.command.seller)
     sellers = [machine.seller for machine in job.machines if machine.seller]
@@ -253,7 +253,7 @@ def _name_partners(job: "JobShown") -> str | None:
     return name_end(sellers[0]) if sellers else None
 
 
-def _compute_duration_ms(job: "JobShown") -> int:
+def _compute_duration_ms(job: JobShown) -> int:
     """An ended command's run time, since this node may have been off at its end. Else the time
     from the job's beginning, without its wait in a queue."""
     from node.machine.clock import read_clock_ms
@@ -273,7 +273,7 @@ def _format_time(ms: int) -> str:
     return str(timedelta(seconds=min(max(0, ms) // 1_000, 10**9)))
 
 
-def _describe_state(job: "JobShown") -> str:
+def _describe_state(job: JobShown) -> str:
     if job.state == "running":
         return job.chain or job.run_state or job.state
     return f"{job.state}, unfetched" if job.unfetched else job.state

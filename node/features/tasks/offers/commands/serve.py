@@ -355,18 +355,18 @@ def _sell_models(
 class _ProgramOptions(NamedTuple):
     """The options of `econode serve` that say which program runs, where, and with which limits."""
 
-    kind: "Kind"
+    kind: Kind
     target: str
     judge: str | None
     tool: str | None
     dask: str | None
     limits: list[str]
-    command: "FileCommand | None" = None
+    command: FileCommand | None = None
     sample: Path | None = None
 
 
 def _offer(
-    home: "Home", source: _ProgramOptions, terms: dict[str, Any], sample: bytes, as_json: bool
+    home: Home, source: _ProgramOptions, terms: dict[str, Any], sample: bytes, as_json: bool
 ) -> dict[str, Any]:
     """Start the program, test it, and offer it until Ctrl-C."""
     from node.features.tasks.offers.commands.lease import lend
@@ -446,7 +446,7 @@ def _check_dask(kind: str, address: str | None) -> None:
 
 def _select_target(
     function: str | None, command: str | None, http: str | None, mcp: str | None
-) -> "tuple[Kind, str]":
+) -> tuple[Kind, str]:
     targets: dict[Kind, str | None] = {
         "function": function,
         "command": command,

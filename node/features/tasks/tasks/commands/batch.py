@@ -40,7 +40,7 @@ class Batch:
     and `has_succeeded` that no task has failed.
     """
 
-    def __init__(self, files: Sequence[Path], note: "Note") -> None:
+    def __init__(self, files: Sequence[Path], note: Note) -> None:
         self.files = files
         self.note = note
         self.is_begun = note.asked_at is not None
@@ -68,9 +68,7 @@ class Batch:
             self._marks[number] = digest.digest()[:MARK_BYTES]
         return self._marks[number]
 
-    def find_submitted(
-        self, client: "NodeClient", earlier: "dict[bytes, InputLocation]"
-    ) -> set[int]:
+    def find_submitted(self, client: NodeClient, earlier: dict[bytes, InputLocation]) -> set[int]:
         """Return the numbers of the input files that already have a task.
 
         `earlier` maps marks to the tasks that the node has recorded for the job. Earlier releases
@@ -96,7 +94,7 @@ class Batch:
         return {number for number, mark in self._marks.items() if mark in earlier}
 
 
-def _count_items(client: "NodeClient", task_id: str) -> int:
+def _count_items(client: NodeClient, task_id: str) -> int:
     from node.problem import Problem
 
     try:

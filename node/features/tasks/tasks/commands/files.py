@@ -69,7 +69,7 @@ class Uploads:
     """
 
     def __init__(
-        self, client: "NodeClient", files: Sequence[Path], sealed: bool, show: Callable[[str], None]
+        self, client: NodeClient, files: Sequence[Path], sealed: bool, show: Callable[[str], None]
     ) -> None:
         self._client = client
         self._sealed = sealed
@@ -93,7 +93,7 @@ class Uploads:
 
 
 @contextmanager
-def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[None]:
+def show_sending(client: NodeClient, show: Callable[[str], None]) -> Iterator[None]:
     """During the block, report to `show` how many bytes of files the node has sent to its peers.
 
     No total is shown: peers also fetch from each other, so it is not known.
@@ -125,7 +125,7 @@ def show_sending(client: "NodeClient", show: Callable[[str], None]) -> Iterator[
         thread.join(_POLL_S)
 
 
-def find_returned_file(result: bytes) -> "NamedFile | None":
+def find_returned_file(result: bytes) -> NamedFile | None:
     """The returned file, if the result consists of exactly one file."""
     from econode.formats.file_calls import find_files
     from econode.formats.file_list import encode_with_files

@@ -18,8 +18,8 @@ _ENDED_STAGES = ("done", "failed")
 
 
 def follow(
-    client: "NodeClient", fundings: "list[Funding]", json: bool, *, to_end: bool
-) -> "list[Funding]":
+    client: NodeClient, fundings: list[Funding], json: bool, *, to_end: bool
+) -> list[Funding]:
     """Wait until each funding has opened its tasks; with `to_end`, until the tasks have ended and
     the unspent credits are back.
 
@@ -32,8 +32,8 @@ def follow(
 
 
 def _wait_for_stage(
-    client: "NodeClient", funding: "Funding", json: bool, final_stages: tuple[str, ...]
-) -> "Funding":
+    client: NodeClient, funding: Funding, json: bool, final_stages: tuple[str, ...]
+) -> Funding:
     from node.problem import Problem
 
     shown_stage = ""
@@ -57,7 +57,7 @@ def _wait_for_stage(
     return funding
 
 
-def _describe_step(funding: "Funding") -> str:
+def _describe_step(funding: Funding) -> str:
     match funding.stage:
         case "leaving":
             return f"{funding.amount} credits leave {funding.source}"
@@ -79,11 +79,11 @@ def _describe_step(funding: "Funding") -> str:
             return f"it failed: {funding.reason}"
 
 
-def has_ended(funding: "Funding") -> bool:
+def has_ended(funding: Funding) -> bool:
     return funding.stage in _ENDED_STAGES
 
 
-def describe(funding: "Funding") -> list[tuple[str, Any]]:
+def describe(funding: Funding) -> list[tuple[str, Any]]:
     """The labelled rows that `task show` prints about a funding."""
     pairs: list[tuple[str, Any]] = [
         ("funding", f"{funding.stage}: {_describe_step(funding)}"),
@@ -96,7 +96,7 @@ def describe(funding: "Funding") -> list[tuple[str, Any]]:
     return pairs
 
 
-def find(client: "NodeClient", prefix: str) -> "Funding | None":
+def find(client: NodeClient, prefix: str) -> Funding | None:
     """Find a funding by its own id or by the id of one of its tasks; None if there is none."""
     from node.problem import Problem
 

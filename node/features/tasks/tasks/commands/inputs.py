@@ -137,8 +137,8 @@ class Sent:
 
     count: int = 0
     ids: list[str] = field(default_factory=list)
-    fundings: "list[Funding]" = field(default_factory=list)
-    stopped: "Problem | KeyboardInterrupt | None" = None
+    fundings: list[Funding] = field(default_factory=list)
+    stopped: Problem | KeyboardInterrupt | None = None
 
 
 def tell_part(

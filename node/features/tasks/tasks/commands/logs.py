@@ -86,7 +86,7 @@ def logs(
         )
 
 
-def _poll_log(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "Iterator[TaskLog]":
+def _poll_log(client: NodeClient, task: str, follow: bool, as_json: bool) -> Iterator[TaskLog]:
     """Yield pieces of the task's log. With `follow`, keep polling until the task ends, even while
     its seller is unreachable."""
     from node.problem import Problem
@@ -115,7 +115,7 @@ def _poll_log(client: "NodeClient", task: str, follow: bool, as_json: bool) -> "
         time.sleep(POLL_SECONDS)
 
 
-def _print_piece(piece: "TaskLog", previous: "TaskLog | None") -> None:
+def _print_piece(piece: TaskLog, previous: TaskLog | None) -> None:
     if piece.agent is not None and (previous is None or previous.agent != piece.agent):
         hint(f"executor: {piece.agent}", False)
     if piece.skipped:

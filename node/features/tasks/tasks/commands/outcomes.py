@@ -77,7 +77,7 @@ class Saved:
             problem.remedy = f"{remedy}; nothing was submitted"
             raise
 
-    def save(self, client: "NodeClient", tasks: "Sequence[Task]") -> list[dict[str, str]]:
+    def save(self, client: NodeClient, tasks: Sequence[Task]) -> list[dict[str, str]]:
         """Save each task's result. Returns a dict per task: `saved` with the path, `not_saved` with
         the reason, or empty for a task without a result."""
         return [
@@ -85,7 +85,7 @@ class Saved:
             for number, task in enumerate(tasks)
         ]
 
-    def save_one(self, client: "NodeClient", number: int, task: str) -> dict[str, str]:
+    def save_one(self, client: NodeClient, number: int, task: str) -> dict[str, str]:
         """Save the result of the input with this number, unless it is saved already. Returns a dict
         like those of `save`."""
         from node.problem import Problem
@@ -104,7 +104,7 @@ class Saved:
             self._saved_paths[number] = str(self._path / name)
         return {"saved": self._saved_paths[number]}
 
-    def _save_file(self, client: "NodeClient", number: int, task: str, file: "NamedFile") -> Path:
+    def _save_file(self, client: NodeClient, number: int, task: str, file: NamedFile) -> Path:
         """Save a returned file under its input's name and its own extension; returns that name."""
         from econode.formats.file_calls import find_extension
         from node.text.outputs import OutputFolder, open_output
@@ -145,8 +145,8 @@ def plan_saving(
 
 
 def show_ended(
-    client: "NodeClient",
-    tasks: "Sequence[Task]",
+    client: NodeClient,
+    tasks: Sequence[Task],
     files: Sequence[Path],
     saved: Saved | None,
     as_json: bool,
@@ -183,7 +183,7 @@ def show_ended(
     return all(task.state in DONE for task in tasks) and not has_unsaved
 
 
-def list_reasons(tasks: "Sequence[Task]", files: Sequence[Path]) -> list[str]:
+def list_reasons(tasks: Sequence[Task], files: Sequence[Path]) -> list[str]:
     """Explain the failed tasks: one line for each cause, with the first input files that it
     affected. Equal causes at different sellers share a line."""
     failed: dict[str, list[Path]] = {}
@@ -216,7 +216,7 @@ def _report_saving(outcomes: Sequence[dict[str, str]]) -> None:
         hint("the results are kept: `econode task result ID --out FILE`", False)
 
 
-def show_result(client: "NodeClient", task: "Task") -> None:
+def show_result(client: NodeClient, task: Task) -> None:
     """Print a task's result if a terminal can show it, cutting a long text short. For other
     results, print the command that saves them."""
     from node.problem import Problem

@@ -87,7 +87,7 @@ def plan(
         raise typer.Exit(1)
 
 
-def _render(plan: "TaskPlan") -> list[str]:
+def _render(plan: TaskPlan) -> list[str]:
     if plan.kind == "draw":
         return render_pairs([*_describe_votes(plan), *_list_obstacles(plan)])
     expected = "unknown: no agent publishes its prices, and none was awarded yet"
@@ -131,7 +131,7 @@ def _render(plan: "TaskPlan") -> list[str]:
     return render_pairs([*pairs, *_list_obstacles(plan)])
 
 
-def _describe_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, str]]:
+def _describe_forecast(forecast: JobForecast, count: int) -> list[tuple[str, str]]:
     lines = ["no times yet: they need 20 ended tasks"]
     if forecast.half_ms and forecast.most_ms:
         half, most, job = (
@@ -153,7 +153,7 @@ def _describe_forecast(forecast: "JobForecast", count: int) -> list[tuple[str, s
     return [("" if number else "forecast", line) for number, line in enumerate(lines)]
 
 
-def _describe_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str]:
+def _describe_choice(plan: TaskPlan, choice: ChecksChoice) -> tuple[str, str]:
     name = f"--checks {choice.checks.partition('_')[0]}"
     if choice.obstacle:
         return name, f"refused now: {choice.obstacle.replace('_', ' ')}"
@@ -165,20 +165,20 @@ def _describe_choice(plan: "TaskPlan", choice: "ChecksChoice") -> tuple[str, str
     return name, f"{marker}{choice.promise}; {costs}"
 
 
-def _count_paid_checkers(plan: "TaskPlan") -> tuple[int, int]:
+def _count_paid_checkers(plan: TaskPlan) -> tuple[int, int]:
     """The minimum and maximum number of checkers or judges that are paid for a result."""
     if plan.verifiers_min is None or plan.verifiers_max is None:
         return plan.verifiers, plan.verifiers
     return plan.verifiers_min, plan.verifiers_max
 
 
-def _describe_verifiers(plan: "TaskPlan") -> str:
+def _describe_verifiers(plan: TaskPlan) -> str:
     least, most = _count_paid_checkers(plan)
     other = f"; {most} if the executor is not a member" if most != least else ""
     return f"{least} paid for each result, of {plan.verifiers_eligible} eligible{other}"
 
 
-def _describe_total(plan: "TaskPlan") -> str:
+def _describe_total(plan: TaskPlan) -> str:
     from protocols.economy.sampling import SAMPLE_ONE_IN
 
     if plan.price is None:
@@ -196,7 +196,7 @@ def _describe_total(plan: "TaskPlan") -> str:
     return f"{total} credits with checks and fees; excellent results get a bonus beyond that"
 
 
-def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
+def _describe_votes(plan: TaskPlan) -> list[tuple[str, Any]]:
     """The rows for tasks decided by vote. They have no auction: the budget sets each voter's
     pay."""
     return [
@@ -213,7 +213,7 @@ def _describe_votes(plan: "TaskPlan") -> list[tuple[str, Any]]:
     ]
 
 
-def _list_obstacles(plan: "TaskPlan") -> list[tuple[str, Any]]:
+def _list_obstacles(plan: TaskPlan) -> list[tuple[str, Any]]:
     return [
         ("refused now" if number == 0 else "", reason.replace("_", " "))
         for number, reason in enumerate(plan.obstacles)

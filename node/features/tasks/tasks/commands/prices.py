@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def check_before_paying(
-    client: "NodeClient", terms: "Terms", count: int, as_json: bool = False, size: int = 0
+    client: NodeClient, terms: Terms, count: int, as_json: bool = False, size: int = 0
 ) -> bool:
     """Check a submission before any fee is paid. Returns whether checkers will run the work again.
 
@@ -58,7 +58,7 @@ def describe_prices(asks: Sequence[int], recent: Sequence[int], input_bytes: int
     return f"{asked} for {input_bytes} bytes; recent awards: {format_range(recent) or 'none'}"
 
 
-def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) -> None:
+def tell_unwanted(client: NodeClient, tasks: Sequence[Task], as_json: bool) -> None:
     """If tasks failed because their budget was below every seller's price, print the command with a
     sufficient budget."""
     unsold = [task for task in tasks if is_unwanted(task)]
@@ -71,7 +71,7 @@ def tell_unwanted(client: "NodeClient", tasks: Sequence["Task"], as_json: bool) 
         hint(f"{task.capability} costs about {price}: {command}", as_json)
 
 
-def is_unwanted(task: "Task") -> bool:
+def is_unwanted(task: Task) -> bool:
     """Whether the task failed because no seller bid for it."""
     from econode.formats import failure_codes
 
@@ -80,7 +80,7 @@ def is_unwanted(task: "Task") -> bool:
     return task.state == "failed" and task.executor is None and is_unsold
 
 
-def find_price(client: "NodeClient", capability: str, input_bytes: int = 0) -> int | None:
+def find_price(client: NodeClient, capability: str, input_bytes: int = 0) -> int | None:
     """The expected price of a task with an input of this size; None if it is unknown."""
     from node.problem import Problem
 

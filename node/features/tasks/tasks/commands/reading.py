@@ -16,11 +16,11 @@ class Statuses:
     """Reads the status of tasks and items. A pack is fetched once, so an item's status is as of the
     first read of its pack."""
 
-    def __init__(self, client: "NodeClient") -> None:
+    def __init__(self, client: NodeClient) -> None:
         self._client = client
         self._packs: dict[str, tuple[Task, ...]] = {}
 
-    def read(self, name: str) -> "Task":
+    def read(self, name: str) -> Task:
         """The status of the task or item with this id. Raises Problem."""
         from node.features.tasks.tasks.routes import ITEMS
 
@@ -39,7 +39,7 @@ class Results:
         self._pack = ""
         self._results: list[ItemResult] = []
 
-    def read(self, client: "NodeClient", name: str) -> bytes | None:
+    def read(self, client: NodeClient, name: str) -> bytes | None:
         """The result of a task or item; None for an item that the seller rejected or left out.
         Raises Problem."""
         from econode.formats.pack_format import OUTPUT, InvalidPack, decode_results

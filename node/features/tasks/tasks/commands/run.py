@@ -168,7 +168,7 @@ def _suggest_exec(*words: object) -> str:
 
 
 def _run_wasm(
-    connection: "Connection", program: _Program, terms: "Terms", out: Path | None, force: bool
+    connection: Connection, program: _Program, terms: Terms, out: Path | None, force: bool
 ) -> int:
     from econode.client.script_terms import choose_terms
     from econode.formats.script import pack
@@ -193,7 +193,7 @@ def _run_wasm(
 
 
 def _run_native(
-    connection: "Connection", program: _Program, terms: "Terms", out: Path | None, force: bool
+    connection: Connection, program: _Program, terms: Terms, out: Path | None, force: bool
 ) -> int:
     from node.features.tasks.tasks.commands.run_native import run_native
 
@@ -215,9 +215,7 @@ def _run_native(
     return result.exit_code
 
 
-def _submit_and_wait(
-    node: "Node", capability: str, request: bytes, terms: "Terms"
-) -> "ScriptResult":
+def _submit_and_wait(node: Node, capability: str, request: bytes, terms: Terms) -> ScriptResult:
     from econode.formats.script import unpack
 
     task = None
@@ -233,7 +231,7 @@ def _submit_and_wait(
         raise
 
 
-def _make_terms(budget: int | None, deadline: str | None, sealed: bool, checks: str) -> "Terms":
+def _make_terms(budget: int | None, deadline: str | None, sealed: bool, checks: str) -> Terms:
     """Build the task's terms from the options. The node chooses the omitted ones."""
     terms: Terms = {"sealed": sealed}
     if checks != "all":

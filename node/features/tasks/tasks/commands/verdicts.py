@@ -265,7 +265,7 @@ class Terms(NamedTuple):
     capability: str
     budget: int | None
     duration_ms: int | None
-    options: "TaskOptions"
+    options: TaskOptions
     funded_by: str | None
     """The committee whose credits pay, where one was named."""
     sealed: bool = False

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 ANSWERS_SHOWN = 10
 
 
-def describe_votes(client: "NodeClient", task: "Task") -> list[tuple[str, Any]]:
+def describe_votes(client: NodeClient, task: Task) -> list[tuple[str, Any]]:
     """Rows with the winning answers, their support, and how far each voter agreed with the others.
     Empty for a task that was not decided by vote."""
     from node.problem import Problem

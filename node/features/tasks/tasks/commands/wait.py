@@ -19,7 +19,7 @@ class TaskProgressWatcher:
     which the tasks' states are derived.
     """
 
-    def __init__(self, client: "NodeClient", progress: "Progress") -> None:
+    def __init__(self, client: NodeClient, progress: Progress) -> None:
         from econode.jobs.follower import Follower
 
         for halt in client.status().halts:
@@ -37,14 +37,14 @@ class TaskProgressWatcher:
             elif fact["kind"] != "task_ended":
                 self._progress.tell(self.phases.describe())
 
-    def drop(self, opened: "OpenTask", count: int = 1) -> None:
+    def drop(self, opened: OpenTask, count: int = 1) -> None:
         """Stop following a task with `count` inputs that has ended or awaits acceptance."""
         self.follower.tasks.pop(opened.task, None)
         self.phases.apply({"kind": "task_ended", "task": opened.task, "outcome": opened.state})
         self._progress.tell(self.phases.describe(), count)
 
 
-def wait(client: "NodeClient", waiting: set[str], start: int) -> None:
+def wait(client: NodeClient, waiting: set[str], start: int) -> None:
     """Follow the log from position `start` until every task has ended or delivered its result."""
     from econode.client.transport import finish
     from econode.outcomes import OpenTask
@@ -102,7 +102,7 @@ class Progress:
             self._bar = rich.progress.Progress(*columns, console=console, transient=True)
             self._task = self._bar.add_task(text, total=total, note="")
 
-    def __enter__(self) -> "Progress":
+    def __enter__(self) -> Progress:
         if self._bar is not None:
             self._bar.start()
         self._token = SHOW_BESIDE_BAR.set(self.set_note)

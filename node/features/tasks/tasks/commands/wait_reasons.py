@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from node.schemas.service import HaltedMarket, Task
 
 
-def tell_waiting(task: "Task") -> str:
+def tell_waiting(task: Task) -> str:
     """Why nobody works on the task yet, and until when; empty for a task that does not wait."""
     until_ms = task.waiting_until_ms
     if until_ms is None:
@@ -18,13 +18,13 @@ def tell_waiting(task: "Task") -> str:
     return f"{task.waiting} until {tell_clock(until_ms)}"
 
 
-def count_waiting(tasks: "Iterable[Task]") -> list[str]:
+def count_waiting(tasks: Iterable[Task]) -> list[str]:
     """One line for each reason for waiting, with its number of tasks."""
     counts = Counter(tell_waiting(task) for task in tasks if task.waiting)
     return [f"{count} waiting: {reason}" for reason, count in counts.items()]
 
 
-def tell_halt(halt: "HaltedMarket") -> str:
+def tell_halt(halt: HaltedMarket) -> str:
     return f"{halt.capability} until {tell_clock(halt.until_ms)}: its tasks wait"
 
 

@@ -40,8 +40,8 @@ def parse_wish_options(
 
 
 def await_seller(
-    connect: "Callable[[], NodeClient]",
-    terms: "Terms",
+    connect: Callable[[], NodeClient],
+    terms: Terms,
     wait_ms: int,
     specification: str,
     as_json: bool,

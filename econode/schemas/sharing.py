@@ -1,6 +1,6 @@
 """The responses about sharing and trust. Quick to import, since `econode exec` needs them."""
 
-from node.schemas.answer import Answer
+from econode.schemas.base import Answer
 
 
 class SharingState(Answer, frozen=True):
