@@ -1,9 +1,9 @@
 # A node in a container: `docker build -t econode .`, then see docs/containers.md.
 #
-# BASE_IMAGE is any Debian-like image with Python 3.11 to 3.14 and venv. The build needs apt's mirror
+# BASE_IMAGE is any Debian-like image with Python 3.14 or 3.15 and venv. The build needs apt's mirror
 # and pip's index. A machine that has its own index passes its configuration:
 #   --secret id=pipconf,src=/etc/pip.conf
-ARG BASE_IMAGE=python:3.11-slim-bookworm
+ARG BASE_IMAGE=python:3.14-slim-trixie
 
 FROM ${BASE_IMAGE} AS build
 WORKDIR /app

@@ -1,4 +1,4 @@
-# Everything a person or CI does with Econode; `make` lists it. Needs Python 3.11 to 3.14 with venv.
+# Everything a person or CI does with Econode; `make` lists it. Needs Python 3.14 or 3.15 with venv.
 .SUFFIXES:
 .NOTPARALLEL:
 .PHONY: help setup setup-dev setup-market setup-mcp setup-a2a setup-otel setup-dask setup-scripts setup-native setup-meaning setup-examples example examples-test guest test test-full lint types api-test browser-test check devnet jobs soak chaos bench sim-nightly market-nightly fuzz fuzz-nightly lock debian-test image-test install-test clean alerts-check deploy-check

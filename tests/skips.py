@@ -18,7 +18,7 @@ ALLOWED = {
     "there is no coturn": "as Chromium",
     "there is no systemd-analyze": "it comes with systemd, which containers lack",
     "there is no second Python": "only tests with the marker `full` need one",
-    "there is no system Python": "other users need the tests' version of Python in /usr/bin",
+    "there is no system Python": "the tests' own may lie in a folder that other users cannot enter",
     "this system has no time zones": "as Chromium",
     "no network namespaces": "they need root, ip and nft, and a kernel that permits them",
     "only root": "mounting a small disk and making a device need privileges",

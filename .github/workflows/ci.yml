@@ -1,4 +1,4 @@
-# Runs the project's checks on the oldest and the newest supported Python.
+# Runs the project's checks on Python 3.14, and the short tests on 3.15 too.
 name: CI
 
 on:
@@ -15,13 +15,12 @@ concurrency:
 
 jobs:
   checks:
-    name: Python ${{ matrix.python }}, ${{ matrix.part }}
+    name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 90
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.14"]
         part: [short, networks, rest]
     steps:
       - uses: actions/checkout@v5
@@ -30,11 +29,30 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: ${{ matrix.python }}
+          python-version-file: .python-version
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - run: sudo REQUIRE_ALL=1 .ci/programs
       - name: Permit the user namespaces that containers need
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: REQUIRE_CONTAINERS=1 .ci/run ${{ matrix.part }}
+
+  newest:
+    name: Python 3.15, which lacks some extras
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.15"
+      - run: sudo REQUIRE_ALL=1 .ci/programs
+      - run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: make test PYTHON=python3.15
 
   macos:
     name: macOS, a node that buys, shares a model and keeps notes
@@ -46,7 +64,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.13"
+          python-version-file: .python-version
       - name: Install with only Apple's Python and tools
         run: PATH=/usr/bin:/bin:/usr/sbin:/sbin sh install.sh
       - name: Start a launchd agent, and remove it in both ways

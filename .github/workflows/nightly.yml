@@ -14,9 +14,9 @@ jobs:
   full:
     runs-on: ubuntu-24.04
     # Network namespaces and mounts need privileges. The tests of the installation act as other
-    # users, who need the tests' version of Python in /usr/bin, as Debian 12 has it.
+    # users, who must be able to run the tests' Python.
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-trixie
       options: --privileged --init --shm-size=2g
     env:
       UV_PYTHON_INSTALL_DIR: /opt/pythons
@@ -37,14 +37,14 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 22
+          node-version: 26
       # git and pip distrust folders of another user.
       - run: chown -R root:root . "$HOME"
       - run: REQUIRE_ALL=1 .ci/programs
       - run: apt-get install -y --no-install-recommends qemu-user libc6-arm64-cross debootstrap
       - run: make setup-all
       # Some tests need a second version of Python.
-      - run: .venv/bin/uv python install 3.12
+      - run: .venv/bin/uv python install 3.11
       - run: make test-full ARGS="--strict-skips --require-root --durations=25 ${{ matrix.part }}"
 
   targets:
@@ -74,6 +74,9 @@ jobs:
         with:
           fetch-depth: 0
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: sudo REQUIRE_ALL=1 .ci/programs
       - run: >-
           sudo apt-get install -y buildah debootstrap debian-archive-keyring
@@ -83,7 +86,7 @@ jobs:
 
   processors:
     runs-on: ubuntu-24.04
-    container: python:3.13-trixie  # for qemu 10
+    container: python:3.14-trixie  # for qemu 10
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5

@@ -280,7 +280,7 @@ def test_the_walls_hold_inside_that_peer(partner, tmp_path):
     )
     printed = shell(
         "docker exec -w /app -e REQUIRE_CONTAINERS=1 -e HYPOTHESIS_STORAGE_DIRECTORY=/tmp/examples"
-        " -e PYTHONPATH=/app/.venv/lib/python3.11/site-packages:/tools econode python -m pytest"
+        " -e PYTHONPATH=/app/.venv/lib/python3.14/site-packages:/tools econode python -m pytest"
         f" -p no:cacheprovider --basetemp /data/tests --strict-skips -rfEs {files}"
     )
     print(printed)

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import signal
+import stat
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -18,9 +19,12 @@ from tests.system import namespaces
 from tests.system.network import ROOT, wait_until
 from tests.system.pages import list_shown
 
-PYTHON = "/usr/bin/python{}.{}".format(*sys.version_info)
-"""The tests' own interpreter may lie where other users cannot read."""
-LIBRARIES = "pandas\npyarrow\nopenai\nlanggraph\n"
+PYTHON = os.path.realpath(sys._base_executable)
+needs_public_python = pytest.mark.skipif(
+    not all(folder.stat().st_mode & stat.S_IXOTH for folder in Path(PYTHON).parents),
+    reason=f"there is no system Python: other users cannot run {PYTHON}",
+)
+LIBRARIES = "libp2p==0.8.1\npandas\npyarrow\nopenai\nlanggraph\n"
 
 
 def fill_index(index):
@@ -32,6 +36,8 @@ def fill_index(index):
     (override := source / "override.txt").write_text("fastecdsa==4.0.0")
     command, environment = make_command("compile")
     command.remove("--only-binary=:all:")
+    (excluded := source / "excluded.txt").write_text("coincurve\nminiupnpc\n")
+    command += ["--excludes", excluded]
     wanted, pins = f"{wheel}[native,mcp]\n{LIBRARIES}".encode(), source / "pins.txt"
     command += ["-", "--overrides", override, "--no-emit-package", "econode", "-o", pins]
     subprocess.run(command, input=wanted, env=environment, check=True)
@@ -120,7 +126,7 @@ def give_agents_a_memory(ann, bob):
 
 @pytest.mark.full
 @pytest.mark.timeout(1_200)
-@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
+@needs_public_python
 def test_two_commands_each_then_the_three_tutorials():
     namespaces.require()
     _, up, *_ = list_shown(ROOT / "docs" / "quickstart.md")

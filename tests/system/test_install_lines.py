@@ -15,7 +15,7 @@ import pytest
 from tests.system import namespaces
 from tests.system.network import ROOT
 from tests.system.pages import BLOCK, list_shown
-from tests.system.test_from_the_wheel import PYTHON, Owner
+from tests.system.test_from_the_wheel import PYTHON, Owner, needs_public_python
 
 TOOLS = "sh bash git env uname basename dirname sed grep mkdir mktemp rm cp mv ln readlink ps bwrap"
 
@@ -46,7 +46,7 @@ def paste(owner, line, folder, **more):
 
 @pytest.mark.full
 @pytest.mark.timeout(1_500)
-@pytest.mark.skipif(not os.path.exists(PYTHON), reason=f"there is no system Python at {PYTHON}")
+@needs_public_python
 def test_two_owners_paste_the_lines_and_run_the_readmes_program():
     namespaces.require()
     from_clone, from_url, client, uninstall = list_blocks(ROOT / "docs" / "install.md")

@@ -20,10 +20,11 @@ from tests.system import namespaces
 from tests.system.network import ROOT, wait_until
 from tests.system.pages import BLOCK, list_shown
 from tests.system.shell import PROMPT, Shell
+from tests.system.test_from_the_wheel import PYTHON, needs_public_python
 from tests.system.test_install_lines import read_index
 
 README = ROOT / "README.md"
-SYSTEM_PYTHON = "/usr/bin/python3"
+pytestmark = needs_public_python
 VARYING = re.compile(r"[0-9a-f]{12}|(~\S+ )?…\w{8}|\d[\d,.]*( cores?)?")
 """Ids, names and numbers, which differ from run to run."""
 
@@ -45,7 +46,7 @@ class Person:
         self.environment = read_index() | {
             "HOME": str(self.home),
             "TMPDIR": str(self.home / "tmp"),
-            "PATH": "/usr/bin:/bin",
+            "PATH": f"/usr/bin:/bin:{os.path.dirname(PYTHON)}",
             "LANG": "C.UTF-8",
             "ECONODE_SHARING_PRIORITY": "normal",  # else other tests count as the owner's load
         }
@@ -59,9 +60,6 @@ class Person:
 def stack():
     if os.geteuid() != 0:
         pytest.skip("only root can make an ordinary user, and hide bubblewrap from it")
-    fit = ["sh", ROOT / "requirements/python.sh"]
-    if subprocess.run(fit, env=os.environ | {"PYTHON": SYSTEM_PYTHON}, check=False).returncode:
-        pytest.skip("there is no system Python with venv")
     with ExitStack() as stack:
         yield stack
 
