@@ -20,6 +20,8 @@ for number in (signal.SIGHUP, signal.SIGQUIT):
 # Each of the hundreds of processes would compile all its modules anew, a third of its start.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 sys.dont_write_bytecode = False
+if int(os.environ.get("HF_HUB_ETAG_TIMEOUT", 0)) > 3_600:  # weeks overflow the hub client's poll
+    os.environ["HF_HUB_ETAG_TIMEOUT"] = "3600"
 os.environ.pop("COLUMNS", None)  # xdist sets it, and what no terminal shows has no width
 os.environ["OTEL_INSTRUMENTATION_A2A_SDK_ENABLED"] = "false"  # it warns of its own old tracing
 gc.set_threshold(20_000)  # imports and simulations make many objects, and few cycles

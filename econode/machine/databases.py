@@ -11,6 +11,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Literal, NamedTuple
 
+ERASE_DELETED = "PRAGMA secure_delete = ON"
+"""Most builds of SQLite would leave deleted rows readable in the file. Debian's does not."""
 _RETRY_SECONDS = 0.005
 
 
@@ -79,6 +81,7 @@ def open_database(
 
 def _prepare(db: sqlite3.Connection, path: Path | None, format_: Format) -> None:
     _check_version(db, path, format_)  # first, because some pragmas write to the file
+    db.execute(ERASE_DELETED)
     db.executescript(format_.pragmas)
     is_new = not db.execute("SELECT 1 FROM sqlite_master LIMIT 1").fetchall()
     db.execute("BEGIN IMMEDIATE" if is_new else "BEGIN")

@@ -5,6 +5,7 @@ import sqlite3
 from collections.abc import Iterable
 from pathlib import Path
 
+from econode.machine.databases import ERASE_DELETED
 from node.machine.disk_words import explain
 from node.machine.files import PRIVATE_MODE
 from node.machine.write_ahead import FLUSH_DRIVE, LIMIT_LOG
@@ -33,6 +34,7 @@ def _prepare(
     db.execute("PRAGMA journal_mode = WAL")  # one sync for each change, not three
     db.execute("PRAGMA synchronous = FULL")
     db.execute(FLUSH_DRIVE)
+    db.execute(ERASE_DELETED)
     db.execute(LIMIT_LOG)
     (stored,) = db.execute("PRAGMA user_version").fetchone()
     if stored == 0:

@@ -44,6 +44,7 @@ from node.maintenance.backup_file import (
     verify_backup,
 )
 from node.problem import Problem
+from node.replication import recipients
 from node.version import get_version
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 
@@ -59,6 +60,7 @@ DISPOSABLE = (
     "*.sqlite3-shm",
     "*.sqlite3.schema-*",
     CLAIMED_NAMES_FILE,
+    recipients.FILE,  # it is made again from the ledger
     "journal",  # by the time of a restore, its operations are executed or obsolete
     *("successor.new", "successor.pending"),  # no backup is made while the second exists
 )

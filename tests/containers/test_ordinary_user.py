@@ -12,7 +12,7 @@ from tests.containers.running import PREFIX, ROOT, run_tests
 
 def plan_mounts():
     """Options for bubblewrap that let any user reach Python and the project, also below /root."""
-    needed = sorted({PREFIX, ROOT, Path(sys.prefix)})
+    needed = sorted({PREFIX, ROOT, Path(sys.prefix), Path(sys.base_prefix)})
     above = sorted({parent for path in needed for parent in path.parents})
     options = ["--dev-bind", "/", "/", "--perms", "1777", "--tmpfs", "/tmp"]
     for folder in above:

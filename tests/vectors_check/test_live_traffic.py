@@ -85,7 +85,7 @@ def test_every_message_of_a_devnets_job_is_of_the_schema(frames: list[bytes]) ->
 
 
 def test_the_tap_changes_nothing_where_it_is_not_asked_for() -> None:
-    code = "from node import router; print(router.decode_frame.__module__)"
+    code = "from protocols import router; print(router.decode_frame.__module__)"
     environment = make_environment() | {"PYTHONPATH": f"{TAP}:{ROOT}"}
     assert "TAP_DIR" not in os.environ
     made = subprocess.run(

@@ -60,6 +60,7 @@ class Night:
             for name in (founder, *names):
                 lab.wait_offer(name, "native", lab.peer_ids[seller])
         for name in names:
+            lab.wait_trading(name)
             lab.allow_all(name)
 
     def switch_on(self, name: str) -> None:

@@ -16,7 +16,6 @@ from econode.values.libraries.kind import (
     expect_integer,
     qualify_names,
     require,
-    split_attributes,
     split_named_tuple,
 )
 from econode.values.tree import Unchecked, expect
@@ -80,20 +79,33 @@ def _split_dict(result: Any) -> tuple[Any, ...]:
     return (items,)
 
 
-def _split_tuple(result: Any) -> tuple[Any, ...]:
-    """Split a named result without `_xp`, where a t-test keeps a module that cannot be sent."""
-    items, attributes = split_named_tuple(result)
+def _drop_array_module(attributes: dict[str, Any]) -> dict[str, Any]:
+    """Some results keep the module of their arrays in `_xp`, which cannot be sent."""
+    return {name: None if name == "_xp" else part for name, part in attributes.items()}
+
+
+def _restore_array_module(result: Any, attributes: Any) -> Any:
     if "_xp" in attributes:
-        attributes["_xp"] = None
-    return items, attributes
+        find_module = import_module("scipy._lib._array_api").array_namespace
+        vars(result)["_xp"] = find_module(import_module("numpy").empty(0))
+    return result
+
+
+def _split_tuple(result: Any) -> tuple[Any, ...]:
+    items, attributes = split_named_tuple(result)
+    return items, _drop_array_module(attributes)
 
 
 def _build_tuple(cls: type, items: Any, attributes: Any) -> Any:
-    result = build_named_tuple(cls, items, attributes)
-    if "_xp" in attributes:
-        find_module = import_module("scipy._lib._array_api").array_namespace
-        result._xp = find_module(import_module("numpy").empty(0))
-    return result
+    return _restore_array_module(build_named_tuple(cls, items, attributes), attributes)
+
+
+def _split_object(result: Any) -> tuple[Any, ...]:
+    return (_drop_array_module(vars(result)),)
+
+
+def _build_object(cls: type, attributes: Any) -> Any:
+    return _restore_array_module(build_from_attributes(cls, attributes), attributes)
 
 
 def _build_inverse_hessian(cls: type, steps: Any, changes: Any) -> Any:
@@ -143,7 +155,7 @@ def _build_distribution(cls: type, name: str, arguments: Any, keywords: Any) -> 
 KINDS = {
     "scipy_dict": Kind(qualify_names(_DICTS), _split_dict, build_attribute_dict),
     "scipy_tuple": Kind(qualify_names(_TUPLES), _split_tuple, _build_tuple),
-    "scipy_object": Kind(qualify_names(_PLAIN), split_attributes, build_from_attributes),
+    "scipy_object": Kind(qualify_names(_PLAIN), _split_object, _build_object),
     "inverse_hessian": Kind(
         qualify_names({"scipy.optimize": "LbfgsInvHessProduct"}),
         lambda value: (value.sk, value.yk),

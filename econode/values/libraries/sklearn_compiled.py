@@ -43,12 +43,18 @@ def _numpy() -> Any:
 def split_nodes(nodes: Any) -> dict[str, Any]:
     """Return a tree's array of nodes as one array for each field. The padding bytes between the
     fields would differ from run to run, and so make equal trees look different."""
-    return {name: nodes[name] for name in nodes.dtype.names}
+    return {name: nodes[name] for name in _list_fields(nodes.dtype)}
+
+
+def _list_fields(dtype: Any) -> tuple[str, ...]:
+    """The fields that are sent. Only categorical splits, which are refused, read the other one."""
+    return tuple(name for name in dtype.names if name != "left_cat_bitset")
 
 
 def _build_nodes(fields: dict[str, Any], dtype: Any) -> Any:
-    require(tuple(expect(fields, dict)) == dtype.names, f"nodes with the fields {dtype.names}")
-    count = len(expect_array(fields[dtype.names[0]], "iuf", (None,)))
+    names = _list_fields(dtype)
+    require(tuple(expect(fields, dict)) == names, f"nodes with the fields {names}")
+    count = len(expect_array(fields[names[0]], "iuf", (None,)))
     nodes = _numpy().zeros(expect_integer(count, 1), dtype)
     for name, column in fields.items():
         nodes[name] = expect_array(column, dtype[name].kind, (count,))
@@ -77,11 +83,18 @@ def split_tree(tree: Any) -> tuple[Any, ...]:
     """Return the parts of a decision tree from which `build_tree` rebuilds it."""
     state = tree.__getstate__()
     nodes = split_nodes(state["nodes"])
-    return tree.n_classes.copy(), tree.max_depth, nodes, state["values"]
+    parts = tree.n_classes.copy(), tree.max_depth, nodes, state["values"]
+    return (*parts, tree._n_categories.copy()) if "split_kind" in nodes else parts
 
 
-def build_tree(features: int, classes: Any, depth: int, fields: Any, values: Any) -> Any:
-    """Build a decision tree's compiled `Tree` from untrusted parts."""
+def build_tree(
+    features: int, classes: Any, depth: int, fields: Any, values: Any, categories: Any = None
+) -> Any:
+    """Build a decision tree's compiled `Tree` from untrusted parts.
+
+    From scikit-learn 1.10 on, a tree holds a number of `categories` for each feature. They are sent
+    though all must be -1, so that a short result cannot claim a width that fills the memory.
+    """
     module = import_module("sklearn.tree._tree")
     nodes = _build_nodes(fields, module.NODE_DTYPE)
     left = nodes["left_child"]
@@ -93,7 +106,12 @@ def build_tree(features: int, classes: Any, depth: int, fields: Any, values: Any
     expect_indices(nodes["feature"][~is_leaf], expect_integer(features, 1))
     require(expect_array(classes, "i", (None,)).min() >= 1, "a class for each output")
     expect_array(values, "f", (len(nodes), len(classes), int(classes.max())))
-    tree = module.Tree(features, classes.astype(_numpy().intp), len(classes))
+    arguments = [features, classes.astype(_numpy().intp), len(classes)]
+    if "split_kind" in fields:
+        is_numeric = (expect_array(categories, "i", (features,)) == -1).all()
+        require(is_numeric and not nodes["split_kind"][~is_leaf].any(), "no categorical features")
+        arguments.append(categories)
+    tree = module.Tree(*arguments)
     state = {"max_depth": depth, "node_count": len(nodes), "nodes": nodes}
     tree.__setstate__({**state, "values": _numpy().ascontiguousarray(values)})
     return tree

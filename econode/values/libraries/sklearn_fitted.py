@@ -38,7 +38,9 @@ def _expect_rows(part: Any, shape: tuple[int, int]) -> None:
 
 def restore_tree(model: Any) -> None:
     """Rebuild a decision tree's `tree_` from its parts. This covers forests too, because each of
-    their trees checks the input's width."""
+    their trees checks the input's width. Categorical features pass through an encoder after that
+    check, so they are refused."""
+    require(getattr(model, "is_categorical_", None) is None, "no categorical features")
     model.tree_ = build_tree(model.n_features_in_, *expect(model.tree_, tuple))
 
 

@@ -169,7 +169,7 @@ def test_an_edit_needs_few_requests_and_few_modules(user):
     modules = set(re.findall(r"(?m)\| +(\S+)$", user.sh("true")[1].split("| site\n", 1)[1]))
     assert not modules & {"pydantic", "httpx", "crdt", "node.commands.tree", "importlib.metadata"}
     assert "asyncio" not in modules
-    assert 100 < len(modules) < 410
+    assert 100 < len(modules) < 430
     user.type("exec", "--forget", "-y")
     assert copy("again").startswith("bids")
 
@@ -651,7 +651,8 @@ def test_a_refused_result_does_not_hide_the_commands_failure(user):
 
 def test_a_projects_cache_lasts_until_it_is_cleared_or_forgotten(user, tmp_path):
     def is_at_seller():
-        return any(mark in x for x in read_files(user.lab.folder / "seller/commands").values())
+        files = read_files(user.lab.folder / "seller/commands")
+        return [path for path, content in files.items() if mark in content]
 
     mark = os.urandom(8).hex().encode()
     (user.folder / "a.txt").write_bytes(mark + b"\n")

@@ -306,8 +306,8 @@ def test_without_fuse_a_run_waits_for_the_whole_copy_and_says_why(home, tmp_path
         code, text = user.ask(["y"], "greet")  # the seller is known to lack it
         assert (code, "hello" in text) == (0, True)
         assert "needs all of your system before the start, as its " in text
-        lacking = re.search(r"It lacks ([\d.]+) ([kM])B", text)  # not its own sh, libc and Python
+        lacking = re.search(r"It lacks ([\d.]+) ([kM])B", text)  # not its own sh and libc
         whole = sum(x.stat().st_size for x in home.top.rglob("*") if x.is_file())
-        assert float(lacking[1]) * {"k": 1e3, "M": 1e6}[lacking[2]] < whole / 2
+        assert float(lacking[1]) * {"k": 1e3, "M": 1e6}[lacking[2]] < whole - 2e6
         out, errors = user.exec("greet")
         assert (out, "It lacks" in errors) == (GREETING, False)

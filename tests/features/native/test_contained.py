@@ -56,7 +56,8 @@ async def test_a_function_has_an_ordinary_linux_and_nothing_of_the_sellers(tmp_p
 
 async def test_a_path_that_would_cover_anything_is_not_used(tmp_path):
     async with containing(tmp_path) as seller:
-        for path in ("/", "/usr/bin", "/run/function/source", "/a/../etc", sys.base_prefix):
+        python = os.path.realpath(sys.base_prefix)
+        for path in ("/", "/usr/bin", "/run/function/source", "/a/../etc", python):
             seller.buyers_folder = path
             assert await seller.run(lambda: os.getcwd()) == "/run/function/work"
 

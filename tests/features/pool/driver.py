@@ -8,7 +8,9 @@ import os
 import sys
 import traceback
 from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 from multiprocessing import get_context
+from multiprocessing.reduction import ForkingPickler
 from pathlib import Path
 from types import ModuleType
 
@@ -22,6 +24,8 @@ AT_ONCE = 4
 
 def open_pool(way):
     if way == "plain":
+        # With the protocol of Python 3.14, a worker's copy of a read-only array stays read-only.
+        ForkingPickler.dumps = partial(ForkingPickler.dumps, protocol=4)
         return ProcessPoolExecutor(2, get_context("fork"))
     if way == "home":
         keep_calls_home()

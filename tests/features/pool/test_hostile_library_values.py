@@ -58,6 +58,9 @@ HISTOGRAM, NEIGHBOURS = "HistGradientBoostingClassifier", "KNeighborsClassifier"
 NODES, STAGE = (0, "tree_", 2), (0, "_predictors", 0, 0)
 CRAFTED = [
     # the sample, the path among its parts, the crafted part, and words of the refusal
+    (TREE, (0, "is_categorical_"), np.ones(4, bool), "no categorical"),
+    (TREE, (*NODES, "split_kind", 0), 1, "no categorical"),
+    (TREE, (0, "tree_", 4), lambda x: x[:1], "the shape"),
     ("BytesIO", (1,), 1 << 40, "within the file"),
     ("UnicodeDecodeError", (0,), ("utf-8", b"a", -(1 << 40), 1 - (1 << 40), ""), "within the text"),
     ("ExceptionGroup", (0, 1), range(1 << 40), "expected list"),
@@ -203,7 +206,7 @@ def test_a_crafted_part_is_refused(name, path, crafted, words):
 )
 def test_a_crafted_state_of_a_generator_is_refused(name, path, crafted):
     *head, state = split(getattr(np.random, name)(1))
-    with pytest.raises(InvalidValue, match="expected"):
+    with pytest.raises(InvalidValue, match=r"expected|must be"):
         read(write_parts(*head, replace(state, path, crafted)))
 
 

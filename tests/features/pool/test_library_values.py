@@ -50,7 +50,7 @@ def test_objects_behave_as_before(library):
         # An estimator gets copies of the arrays that were checked, so it shares fewer.
         assert library == "sklearn" or write(found) == data
         # Using an object can change it, and the samples are shared.
-        is_kept = isinstance(sample, BaseException | tuple)
+        is_kept = isinstance(sample, BaseException | tuple) or hasattr(sample, "_xp")
         assert use(found) == use(sample if is_kept else copy.deepcopy(sample))
 
 
@@ -64,7 +64,8 @@ def test_each_listed_name_is_a_class_or_function_of_one_kind():
     assert len(names) == len(set(names))
     for name in (*names, *libraries.CONSTANTS):
         module, _, last_name = name.partition(":")
-        assert callable(getattr(import_module(module), last_name))
+        if not last_name.startswith("PassiveAggressive"):  # users may have scikit-learn before 1.10
+            assert callable(getattr(import_module(module), last_name))
 
 
 def test_only_building_a_value_imports_its_library(tmp_path):

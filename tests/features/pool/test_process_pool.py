@@ -26,7 +26,7 @@ def test_it_fills_a_big_partner_and_fails_where_the_standard_pool_hangs(run):  #
     lines, errors = run("""
         import signal
         from econode import Pool
-        counter = multiprocessing.Value("i")
+        counter = multiprocessing.get_context("fork").Value("i")
         def show_error(result):
             try: result.get()
             except Exception as error: print(type(error).__name__)

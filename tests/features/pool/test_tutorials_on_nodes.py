@@ -34,13 +34,18 @@ VARIATIONS = (
 )
 """CI runs a similar program, here or in a neighbouring file."""
 IMPORT = "from concurrent.futures import ProcessPoolExecutor"
+FORKING = """import multiprocessing as _all; \
+_all.context._default_context._default_context = _all.get_context("fork")"""
+"""Many tutorials need Linux's default before Python 3.14, which the Executor keeps."""
 REPLACEMENT = "from tests.features.pool.tutorial_driver import ProcessPoolExecutor"
 
 
 def run(way, folder, environment):
     """The program's exit code, output and files; and its errors."""
     source = TUTORIALS[folder.name]
-    source = source if way == "plain" else source.replace(IMPORT, REPLACEMENT)
+    # Making a lock fixes multiprocessing's default, which the Executor then obeys.
+    forking = f"{FORKING}; " if way == "plain" or "multiprocessing." in source else ""
+    source = source.replace(IMPORT, forking + (IMPORT if way == "plain" else REPLACEMENT))
     for name, text in split_files(f"--- main.py\n{source}").items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text)

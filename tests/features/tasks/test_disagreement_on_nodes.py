@@ -123,12 +123,13 @@ def test_serve_offers_nothing_whose_result_differs_from_a_checked_one(network, t
     wait_until(lambda: count_offers(network) == 2, "two offers")
     task = run(network, b"a")
     wait_until(lambda: odd.client.task(task).state == "settled", "the task at the newcomer")
-    words = ("--command", f"{sys.executable} total.py .", "--name", "total")
+    words = ("--command", f"{sys.executable} total.py .", "--name", "total", "--sample", "s")
+    (odd.home.path / "s").write_text("s")
     with Serving(odd, odd.home.path, *words) as serving:
         assert serving.process.wait(60) == 1
         said = " ".join(serving.read().split())
-    assert f"task {task[:12]} it gives 'a 0.6\\n'" in said
-    assert r"the accepted result is 'a 0.6000000000000001\n'" in said
+    assert "for their sample it gives" in said
+    assert "2 other sellers get" in said
     assert (count_offers(network), odd.client.status().alarms) == (2, ())
     (odd.home.path / "differs").write_text("")
     with Serving(odd, odd.home.path, *words) as serving:

@@ -8,16 +8,16 @@ const ORDER = 2n ** 252n + 27742317777372353535851937790883648493n;
 const NEUTRAL = join([[1], Buffer.alloc(31)]);
 const HEADER = Buffer.from('a20127045820', 'hex'); // {1: -8, 4: ...}, up to the key's bytes
 const power = (x, e) => (e ? power(x * x % P, e / 2n) * (e % 2n ? x : 1n) % P : 1n);
-const jwk = (crv, x, d) =>
-  ({ format: 'jwk', key: { kty: 'OKP', crv, x: x.toString('base64url'), d } });
+const PKCS8 = Buffer.from('302e020100300506032b656e04220420', 'hex'); // an X25519 key, up to its bytes
+const jwk = (crv, x) => ({ format: 'jwk', key: { kty: 'OKP', crv, x: x.toString('base64url') } });
 
 // Whether the key is a point of prime order. X25519 accepts the scalar 5 * ORDER - 1 as it is, and
 // only such a point keeps its Montgomery coordinate u when it is multiplied by that.
 export function isValidKey(key) {
   const y = toInt(Buffer.from(key).reverse()) % 2n ** 255n;
   const u = toBytes((1n + y) * power(2n * P + 1n - y, P - 2n) % P, 32).reverse();
-  const scalar = toBytes(5n * ORDER - 1n, 32).reverse().toString('base64url');
-  const privateKey = createPrivateKey(jwk('X25519', u, scalar));
+  const scalar = toBytes(5n * ORDER - 1n, 32).reverse();
+  const privateKey = createPrivateKey({ format: 'der', type: 'pkcs8', key: join([PKCS8, scalar]) });
   const product = () => diffieHellman({ privateKey, publicKey: createPublicKey(jwk('X25519', u)) });
   try { return y < P && product().equals(u); } catch { return false; } // It throws at small orders.
 }

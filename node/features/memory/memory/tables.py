@@ -185,7 +185,6 @@ class Tables:
         self.bytes_max = bytes_max
         self.db = open_private(path, _TABLES, VERSION, "newer-memory")
         try:
-            self.db.execute("PRAGMA secure_delete = ON")
             self.db.execute("PRAGMA cache_size = -16384")
             # Raise the file's version, so that the first release of Econode refuses to open it.
             if self.one("PRAGMA user_version") < VERSION:

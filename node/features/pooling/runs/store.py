@@ -27,7 +27,7 @@ Key = tuple[Kind, bytes, bytes]
 _FORMAT = Format(
     version=1,
     pragmas="""
-        PRAGMA auto_vacuum = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = 0;
+        PRAGMA auto_vacuum = FULL; PRAGMA journal_size_limit = 0;
         PRAGMA locking_mode = EXCLUSIVE; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;
     """,
     tables=(
