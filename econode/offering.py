@@ -146,6 +146,8 @@ class Capability(Generic[P, R]):
             detail = f"the function failed on the sample input: {sample_output}"
             remedy = "fix the function, or pass sample=... with an input that it accepts"
             raise Error("cannot-serve", detail, remedy=remedy)
+        digests = (hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output))
+        self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
         host = Host(run, jobs=self._terms["jobs"])
         host.start()
         with (
@@ -157,8 +159,6 @@ class Capability(Generic[P, R]):
             # Keep the node's choice of how results are verified, so that it does not choose
             # differently after a restart.
             self._terms["verification"] = offer["verification"]
-            digests = (hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output))
-            self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
             while offer["on_trial"]:
                 threading.Event().wait(TRIAL_S)
                 offer = self._renew(node, host)

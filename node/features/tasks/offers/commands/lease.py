@@ -14,7 +14,7 @@ from econode.text.quantities import format_count
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
 from node.features.tasks.offers.commands.program import Program
-from node.features.tasks.offers.schemas import Offer, OfferRequest, OfferSample
+from node.features.tasks.offers.schemas import Offer, OfferRequest
 from node.features.tasks.tasks.commands.verdicts import describe_verification
 from node.home.folder import Home
 from node.machine.signals import stop_on_signal
@@ -55,10 +55,12 @@ def lend(
         "port": host.port,
         "secret": host.secret,
     }
-    request = OfferRequest(**terms, **host_fields)
+    # The node's trial begins with the first request, and needs the sample.
+    sample = program.tried[0] if program.tried else None
+    request = OfferRequest(**terms, **host_fields, sample=sample)
     host.start()
     with closing(host), closing(_Lease(home, host, request, as_json, count_room)) as lease:
-        return _Session(lease, events, as_json).run(program.tried[0] if program.tried else None)
+        return _Session(lease, events, as_json).run()
 
 
 class _Lease:
@@ -88,7 +90,7 @@ class _Lease:
         self.offer: Offer | None = None
         self.takes_files = bool(request.files)
 
-    def begin(self, sample: OfferSample | None) -> Offer:
+    def begin(self) -> Offer:
         """Make the first offer. Raises Problem if the node refuses it."""
         self._update_capacity()
         self.offer = self._send_offer()
@@ -96,8 +98,6 @@ class _Lease:
         # node might choose another, which would make the offer a different capability (kind of
         # task).
         self._request = msgspec.structs.replace(self._request, verification=self.offer.verification)
-        if self.offer.limits.wall_s is not None:  # else the node is older, and refuses the field
-            self._request = msgspec.structs.replace(self._request, sample=sample)
         return self.offer
 
     def renew(self) -> None:
@@ -177,8 +177,8 @@ class _Session:
         self._as_json = as_json
         self._done = self._failed = 0
 
-    def run(self, sample: OfferSample | None) -> dict[str, Any]:
-        offer = self._lease.begin(sample)
+    def run(self) -> dict[str, Any]:
+        offer = self._lease.begin()
         with stop_on_signal(lambda: self._events.put(None)):
             if self._wait_until_recorded(offer):
                 offer = self._lease.offer or offer
