@@ -348,6 +348,8 @@ def test_a_repository_that_goes_whole_needs_no_stand_in(tmp_path):
 
 TRACKERS = "mlflow-skinny==3.19.0 sacred==0.8.7 setuptools_scm==10.3.4 setuptools<80 gitpython<3.2"
 RECORD = """
+import importlib.util, pkgutil
+pkgutil.find_loader = importlib.util.find_spec  # Sacred needs it, and Python 3.14 has none
 import os, sacred, setuptools_scm
 from mlflow.tracking.context.git_context import GitRunContext
 print(setuptools_scm.get_version(), GitRunContext().tags())

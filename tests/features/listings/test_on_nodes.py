@@ -91,6 +91,7 @@ def test_a_seller_without_a_bond_begins_and_is_rated_while_the_founder_is_off(tm
         for name in ("seller", "buyer"):
             lab.wait(name, lambda x: len(x.ask("GET", "/v1/directory")["cards"]) == 3, "see all")
         seller = lab.type("seller", "status")["peer_id"]
+        lab.type("buyer", "peers", "--allow", seller)
         stop_all([lab.nodes.pop(name) for name in ("founder", "buyer")])
         lab.type("seller", "share", "on")
         lab.start("buyer")

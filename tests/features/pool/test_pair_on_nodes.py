@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 import time
+import warnings
 from concurrent.futures import CancelledError
 from contextlib import closing
 from pathlib import Path
@@ -298,6 +299,7 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
 
 @pytest.mark.full
 def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
+    warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
     founder = lab.type("seller", "id")["peer_id"]
     lab.wait_trading("buyer")
     assert lab.nodes["seller"].is_running()
@@ -331,6 +333,12 @@ def test_a_job_goes_on_while_the_second_seller_is_dead(lab, node, recwarn):
     line = lab.type("seller", "invite")["line"]
     lab.type("third", "join", line, "--share", "--no-start", "--listen", make_address())
     lab.start("third", "up")
+    lab.wait_trading("third")
+    lab.wait_offer("buyer", "native", third := lab.type("third", "id")["peer_id"])
+    with econode.Executor(node=lab.connect("buyer"), local=0) as pool:
+        assert run() == "spot_by_buyer"  # the partner's guest may not read the work yet
+    lab.type("buyer", "peers", "--allow", third)
+    recwarn.clear()
     wait_until(lambda: len(node.plan("native")["asks"]) == 2, "the second seller", 60)
     with econode.Executor(node=lab.connect("buyer"), local=0) as pool:
         assert run() == "spot_within_tolerance"
