@@ -49,6 +49,7 @@ from econode.project.languages import (
     find_yarn_lock,
 )
 
+_PASSES_MAX = 3
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
 _UNASKED = (Omission.SECRET, Omission.TOO_LONG)
 """Omissions that the user has neither chosen, nor is told of in another way."""
@@ -129,12 +130,24 @@ def scan_project(
     make_meter: MakeMeter = show_nothing,
     recipient: Recipient | None = None,
 ) -> Scan:
-    """List and hash the files to send. Raises Problem."""
-    scanner = Scanner(project, scope, recipient)
-    scanner.list_all()
-    scan = scanner.read_all(make_meter)
-    project.save_index(scan.entries, scan.included, scan.left)
-    return scan
+    """List and hash the files to send. Raises Problem.
+
+    A file that is moved during a pass may be in neither of its folders when they are listed. So
+    the pass is repeated if a folder has changed. Most files are in the index by then.
+    """
+    for _ in range(_PASSES_MAX):
+        scanner = Scanner(project, scope, recipient)
+        scanner.list_all()
+        scan = scanner.read_all(make_meter)
+        project.save_index(scan.entries, scan.included, scan.left)
+        if scanner.vanished is None and not scanner.has_changed_folder():
+            return scan
+    if scanner.vanished is None:  # a program keeps adding files, as to a folder of logs
+        return scan
+    name = os.fsdecode(scanner.vanished)
+    detail = f"files kept vanishing while the folder was read {_PASSES_MAX} times, such as {name}"
+    remedy = f"wait for the program that moves or deletes them, or name them in {IGNORE_FILE}"
+    raise Problem("unreadable", detail, remedy=remedy)
 
 
 @contextmanager
@@ -168,6 +181,16 @@ class Scanner:
         self._waiting: list[ListedFolder] = []
         self._entries = self._scan.entries
         self._prefix = project.prefix
+        self._folder_times: dict[bytes, int] = {}
+        self.vanished: bytes | None = None
+        """A path that was listed, and was gone when its turn came."""
+
+    def has_changed_folder(self) -> bool:
+        """Whether a folder has gained or lost a name since it was listed."""
+        try:
+            return any(os.stat(path).st_mtime_ns != ns for path, ns in self._folder_times.items())
+        except OSError:
+            return True
 
     def list_all(self) -> None:
         scope = self._scope
@@ -189,8 +212,8 @@ class Scanner:
             for file in chain(self._unread, self._list_changed()):
                 try:
                     self._read(file, on_read)
-                except FileNotFoundError:  # it was deleted meanwhile
-                    continue
+                except FileNotFoundError:
+                    self.vanished = file.path
         for path, omission in self._scan.left.items():
             if omission in _UNASKED and self._is_needed(os.path.join(self._scope.root, path)):
                 self._scan.missed.add(path)
@@ -263,13 +286,16 @@ class Scanner:
             for name in self._add_plain_files(folder, self._list_names(folder)):
                 try:
                     self._visit(folder, name)
-                except FileNotFoundError:  # it was deleted meanwhile
+                except FileNotFoundError:  # `has_changed_folder` tells of it; it may be ignored
                     continue
 
     def _list_names(self, folder: ListedFolder) -> list[bytes]:
+        location = self._prefix + folder.prefix
         try:
-            names = os.listdir(self._prefix + folder.prefix)
+            self._folder_times[location] = os.stat(location).st_mtime_ns
+            names = os.listdir(location)
         except FileNotFoundError:
+            self.vanished = folder.prefix
             return []
         if len(self._entries) + len(self._unread) + len(names) > manifest.ENTRIES_MAX:
             detail = f"the folder has more than {manifest.ENTRIES_MAX:,} files"

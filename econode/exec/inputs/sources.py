@@ -5,6 +5,7 @@ import glob
 import os
 import sys
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import nullcontext
 from pathlib import Path
 from typing import NamedTuple
 
@@ -15,6 +16,8 @@ from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.text.wording import Text, flag
 
+LIST_BYTES_MAX = 128 << 20
+LIST_LINES_MAX = 1_000_000
 _QUOTING_HINT = "put a pattern in quotes, as in " + flag("--each", "*.csv")
 _SIMILARITY_MIN = 0.75
 """The `difflib` ratio from which a word in braces counts as a misspelled column name."""
@@ -103,12 +106,21 @@ def list_hints(argv: Sequence[str], inputs: Sequence[Input], has_columns: bool) 
 
 def _read_bytes(source: str) -> bytes:
     try:
-        return sys.stdin.buffer.read() if source == "-" else Path(source).read_bytes()
+        with nullcontext(sys.stdin.buffer) if source == "-" else open(source, "rb") as file:
+            data = file.read(LIST_BYTES_MAX + 1)
     except OSError as error:
         detail = f"expected a readable file, got {source!r}: {error.strerror}"
         raise Problem(
             "no-input", detail, where=flag("--each"), remedy="check its permissions"
         ) from None
+    if len(data) > LIST_BYTES_MAX or max(map(data.count, (b"\n", b"\r"))) > LIST_LINES_MAX:
+        detail = (
+            f"expected at most {LIST_LINES_MAX:,} lines and {LIST_BYTES_MAX >> 20} MiB"
+            f" of inputs, got more in {'standard input' if source == '-' else source}"
+        )
+        remedy = "split the list, or give each run several inputs"
+        raise Problem("too-large", detail, where=flag("--each"), remedy=remedy)
+    return data
 
 
 def _make_missing_table_problem(source: str) -> Problem:

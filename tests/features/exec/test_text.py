@@ -15,6 +15,13 @@ from node.problem import Problem
 NASTY = "a  b'\"$(touch x)`touch x`;*{}\n\\.gz"
 
 
+def test_an_endless_or_huge_list_is_refused(tmp_path):
+    (tmp_path / "many").write_bytes(b"a\n" * 5_000_000)
+    for source in ("/dev/zero", str(tmp_path / "many")):
+        with pytest.raises(Problem, match="expected at most 1,000,000 lines and 128 MiB"):
+            read_inputs(source, ["echo"])
+
+
 def test_placeholders():
     words = ["{}", "{.}", "{/}", "{//}", "x/{/.}.y", "{#}", "${#}"]
     assert fill_placeholders(words, "v/c.a.mp4", 7)[0] == [

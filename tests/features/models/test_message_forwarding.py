@@ -26,14 +26,23 @@ def test_only_known_fields_reach_the_servers_own_route():
     search = {"name": "f", "type": "web_search", "Type": "web_search", "input_schema": {}}
     content = [PICTURE | {"Source": {"url": "web_search"}}, {"type": "web_search_tool_result"}]
     system = [{"type": "text", "text": "x-anthropic-billing-header: 1"}]
-    _, message = prepare(content, "ollama", tools=[search, {"type": "web_search"}], system=system)
+    tools = [search, {"type": "web_search"}]
+    _, message = prepare(content, "ollama", ("vision",), tools=tools, system=system)
     assert "web_search" not in str(message)
     assert (message["messages"][0]["content"], message["system"]) == ([PICTURE], [])
 
 
 def test_an_address_is_rejected():
+    source = {"type": "url", "url": "http://a.invalid/"}
     with pytest.raises(CallFailed, match="fetches no addresses"):
-        prepare([{"type": "image", "source": {"type": "url", "url": "http://a.invalid/"}}])
+        prepare([{"type": "image", "source": source}], abilities=("vision",))
+
+
+@pytest.mark.parametrize("engine", ["llamacpp", "ollama", "vllm"])
+@pytest.mark.parametrize(("block", "kind"), [("image", "picture"), ("document", "file")])
+def test_an_attachment_that_the_model_would_not_see_is_refused(engine, block, kind):
+    with pytest.raises(CallFailed, match=f"cannot read the attached {kind}"):
+        prepare([PICTURE | {"type": block}], engine)
 
 
 @pytest.mark.parametrize(

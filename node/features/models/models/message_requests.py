@@ -17,6 +17,7 @@ from node.features.models.models.chats import (
     make_tool,
 )
 from node.features.models.models.nesting import Json
+from node.problem import Problem
 
 MESSAGE_FIELDS = ("system", "stop_sequences", "thinking", "output_config", "output_format")
 """The fields that Anthropic's API has beyond those of a chat."""
@@ -101,8 +102,8 @@ class _Request(msgspec.Struct, frozen=True):
 def translate_message(fields: Json, unreadable: Collection[str] = ()) -> Translation:
     """Translate a Messages request. Fields unknown to that API pass unchanged. Raises Problem.
 
-    `unreadable` are the types of a chat's parts that the model cannot take. A note replaces them,
-    since an error would end the conversation. Only a picture from the user stays, and fails.
+    `unreadable` are the types of a chat's parts that the model cannot take. In a tool's result a
+    note replaces them, since an error would end the conversation. Elsewhere they are refused.
     """
     request = convert(fields, _Request)
     dropped = list[str]()
@@ -215,11 +216,18 @@ def _make_messages(
                 error_prefix = [make_text("Error:")] if block.is_error else []
                 parts = _replace_unreadable(_make_content(block.content, dropped), unreadable)
                 chat.add_result(block.tool_use_id, error_prefix + parts)
-            elif block.type == "document":
-                chat.add(message.role, _replace_unreadable(_make_parts(block, dropped), unreadable))
             else:
-                chat.add(message.role, _make_parts(block, dropped))
+                chat.add(message.role, _require_readable(_make_parts(block, dropped), unreadable))
     return chat.finish()
+
+
+def _require_readable(parts: list[Json], unreadable: Collection[str]) -> list[Json]:
+    for part in parts:
+        if part["type"] in unreadable:
+            kind = "picture" if part["type"] == "image_url" else "file"
+            detail = f"this model cannot read the attached {kind}: send text, or use another model"
+            raise Problem("invalid-request", detail, where="messages")
+    return parts
 
 
 def _replace_unreadable(parts: list[Json], unreadable: Collection[str]) -> list[Json]:
