@@ -17,6 +17,7 @@ import subprocess
 import sys
 import threading
 import time
+import warnings
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 from functools import partial
@@ -106,7 +107,9 @@ class Template:
         self._process = context.Process(
             target=_fork_on_request, args=(child_end, self._channel, work)
         )
-        with child_end, termination.masking_signals(is_blocked=True):
+        with child_end, termination.masking_signals(is_blocked=True), warnings.catch_warnings():
+            # The Executor's own threads set this off. With `-W error`, Python 3.15 raises it.
+            warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
             _start_unlisted(self._process)
 
     def start(self) -> Child:

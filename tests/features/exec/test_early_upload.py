@@ -180,7 +180,8 @@ def test_a_file_that_changes_later_in_the_scan_is_read_again(tmp_path, monkeypat
     partner = Partner(tmp_path, "echo one >a")
     run_at_first_chunk(monkeypatch, lambda: shell(partner.home, f"touch b; {change}"))
     found = partner.prepare(partner.upload(partner.scan()))
-    assert found == ({"a": (b"two\n", False)} if "two" in change else {})
+    assert found.get("a") == ((b"two\n", False) if "two" in change else None)
+    assert set(found) - {"a"} == (set() if "rm" in change.split() else {"b"})
 
 
 @pytest.mark.parametrize("seed", range(12))

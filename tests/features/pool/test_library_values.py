@@ -175,7 +175,8 @@ def test_no_validator_or_constructor_of_the_buyers_runs():
 
 REFUSED_ESTIMATORS = """
     Birch BisectingKMeans DictionaryLearning FeatureAgglomeration FixedThresholdClassifier
-    FrozenEstimator GaussianProcessClassifier HDBSCAN Isomap LabelPropagation LabelSpreading
+    FrozenEstimator GaussianProcessClassifier HDBSCAN Isomap IterativeImputer
+    LabelPropagation LabelSpreading
     LatentDirichletAllocation LocallyLinearEmbedding MiniBatchDictionaryLearning MiniBatchNMF
     MiniBatchSparsePCA OutputCodeClassifier PatchExtractor PolynomialCountSketch
     RadiusNeighborsClassifier RadiusNeighborsTransformer SGDOneClassSVM SelfTrainingClassifier

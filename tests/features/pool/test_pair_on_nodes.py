@@ -9,7 +9,6 @@ import subprocess
 import sys
 import threading
 import time
-import warnings
 from concurrent.futures import CancelledError
 from contextlib import closing
 from pathlib import Path
@@ -299,7 +298,6 @@ def test_calls_wait_for_a_seller_that_was_killed(lab, recwarn):
 
 @pytest.mark.full
 def test_with_the_founder_off_all_say_so_and_calls_wait(lab, node, recwarn):
-    warnings.filterwarnings("ignore", ".*use of fork", DeprecationWarning)
     founder = lab.type("seller", "id")["peer_id"]
     lab.wait_trading("buyer")
     assert lab.nodes["seller"].is_running()

@@ -9,8 +9,8 @@ from collections import deque
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
-from itertools import islice
-from os.path import commonprefix
+from itertools import batched, islice, takewhile
+from operator import eq
 
 import msgspec
 import trio
@@ -43,8 +43,8 @@ class _Prompt:
     expires_at: float = 0.0
 
     def count_shared_blocks(self, other: _Prompt) -> int:
-        shared = commonprefix([self.digests, other.digests])  # noqa: RUF071 (these are no paths)
-        return len(shared) // _DIGEST_BYTES
+        one, two = (batched(each.digests, _DIGEST_BYTES, strict=True) for each in (self, other))
+        return sum(takewhile(bool, map(eq, one, two, strict=False)))
 
     def estimate_tokens(self, prefix_bytes: int) -> int:
         if prefix_bytes < _PREFIX_BYTES_MIN:
