@@ -2,9 +2,11 @@
 
 Any argument may be a secret: an invitation, the value of `--env`, a hook's URL, or a word of the
 command that `exec` runs. So only the verb and the home remain, by which an owner tells nodes apart.
+So does the path of Python: by it, install.sh sees that a release is in use, and keeps it.
 """
 
 import os
+import sys
 
 _SPARES_ENVIRONMENT = "SPT_NOENV"
 """Without this variable, the library also blanks /proc/PID/environ, which only the owner reads."""
@@ -22,7 +24,7 @@ def hide_arguments(arguments: list[str]) -> None:
 
     name = setproctitle.getthreadtitle()
     os.environ[_SPARES_ENVIRONMENT] = "1"
-    # The library takes only valid UTF-8.
-    setproctitle.setproctitle(" ".join(["econode", *shown]).encode(errors="replace").decode())
+    title = " ".join([sys.orig_argv[0], "econode", *shown])
+    setproctitle.setproctitle(title.encode(errors="replace").decode())  # it takes only valid UTF-8
     del os.environ[_SPARES_ENVIRONMENT]
     setproctitle.setthreadtitle(name)  # `killall econode` goes by this name

@@ -47,7 +47,7 @@ def _without_sudo(monkeypatch):
 )
 def test_a_command_line_keeps_only_the_verb_and_the_home(arguments, shown):
     output = subprocess.check_output([sys.executable, "-c", SHOW, *arguments], text=True)
-    assert output.strip() == ascii([shown, True, arguments[-1], False])
+    assert output.strip() == ascii([f"{sys.executable} {shown}", True, arguments[-1], False])
 
 
 @contextmanager
