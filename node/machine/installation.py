@@ -21,7 +21,7 @@ EXTRAS = {
     "scripts": ["wasmtime==51.0.0"],
     "native": [
         "uv>=0.13,<1",
-        "cloudpickle>=3.1,<3.2",
+        "cloudpickle>=3.1.2,<3.2",
         "threadpoolctl>=3.1,<4",
         "py-rattler>=0.30,<0.31",
     ],
