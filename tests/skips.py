@@ -18,7 +18,8 @@ ALLOWED = {
     "there is no coturn": "as Chromium",
     "there is no systemd-analyze": "it comes with systemd, which containers lack",
     "there is no second Python": "only tests with the marker `full` need one",
-    "there is no system Python": "the tests' own may lie in a folder that other users cannot enter",
+    "there is no system Python": "a system need not have /usr/bin/python3",
+    "other users cannot run the Python": "the Python that runs the tests may be in a closed folder",
     "this system has no time zones": "as Chromium",
     "no network namespaces": "they need root, ip and nft, and a kernel that permits them",
     "only root": "mounting a small disk and making a device need privileges",
@@ -55,6 +56,7 @@ NOT_AS_ROOT = (
     "there is no miniupnpd",
     "there is no coturn",
     "there is no system Python",
+    "other users cannot run the Python",
 )
 """The reasons in ALLOWED that leave out the tests which need root."""
 _SKIPPING = ("pytest.skip", "pytest.mark.skip", "fail_or_skip")

@@ -22,7 +22,7 @@ from tests.system.pages import list_shown
 PYTHON = os.path.realpath(sys._base_executable)
 needs_public_python = pytest.mark.skipif(
     not all(folder.stat().st_mode & stat.S_IXOTH for folder in Path(PYTHON).parents),
-    reason=f"there is no system Python: other users cannot run {PYTHON}",
+    reason=f"other users cannot run the Python at {PYTHON}",
 )
 LIBRARIES = "libp2p==0.8.1\npandas\npyarrow\nopenai\nlanggraph\n"
 

@@ -169,7 +169,7 @@ def test_an_edit_needs_few_requests_and_few_modules(user):
     modules = set(re.findall(r"(?m)\| +(\S+)$", user.sh("true")[1].split("| site\n", 1)[1]))
     assert not modules & {"pydantic", "httpx", "crdt", "node.commands.tree", "importlib.metadata"}
     assert "asyncio" not in modules
-    assert 100 < len(modules) < 430
+    assert 100 < len(modules) < 420
     user.type("exec", "--forget", "-y")
     assert copy("again").startswith("bids")
 
