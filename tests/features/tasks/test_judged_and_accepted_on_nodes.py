@@ -119,7 +119,7 @@ def test_agents_vote_and_a_liar_is_not_paid(guild):
     assert len(agreed) == len(ended.verifiers) == (4 if liar.peer_id in agreed else 3)
     assert {score for judge, score in agreed.items() if judge != liar.peer_id} == {100}
     assert agreed.get(liar.peer_id, 0) == 0
-    assert liar.client.result(task).decode().split("\n") == SIZES
+    assert requester.client.result(task).decode().split("\n") == SIZES
     shown = requester.econode("task", "show", task).out
     assert "% of the voting weight supports it" in shown
 
