@@ -168,7 +168,8 @@ async def run(
         The exit code, the captured output, and the summary.
 
     Raises:
-        CommandFailed: Econode could not run the command, has stopped it, or has lost a result.
+        CommandFailed: Econode could not run the command, or has stopped it. Or the command
+            has succeeded, and a result is lost, or held while an old file would pass for it.
     """
     captured: dict[str, bytes | str] = {}
 
@@ -236,7 +237,8 @@ async def fetch(
         The job's state, and the files that have arrived or are held.
 
     Raises:
-        CommandFailed: The files could not be fetched, or the command was stopped.
+        CommandFailed: The files could not be fetched, the command was stopped, or an old file
+            would pass for a held result.
     """
     request = make_job_request("fetch", job, accept)
     async with await spawn(request, node, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL) as helper:

@@ -40,8 +40,8 @@ class Command(subprocess.Popen[Any]):
 
     It is the `subprocess.Popen` of a local process that stands in for the command, as `ssh` would.
     So it has `stdout`, `poll`, `wait`, `communicate` and `send_signal`. The return code is the
-    command's, or 125 if Econode has failed or has stopped it. The files have arrived when `wait`
-    returns.
+    command's, or 125 if Econode has failed, has stopped it, or has left an old file in a result's
+    place. The files have arrived when `wait` returns.
 
     Attributes:
         job: The job's id.
@@ -65,7 +65,7 @@ class Command(subprocess.Popen[Any]):
             super().send_signal(sig)
 
     def cancel(self) -> None:
-        """Stop the command. Unlike after `kill`, its files so far still arrive."""
+        """Stop the command. Unlike after `kill`, its files so far are fetched, and held."""
         with closing(self._handover.connection.copy()) as node:
             node.jobs.cancel(self.job)
 
@@ -167,8 +167,9 @@ def run(
         The exit code, the captured output, and the summary.
 
     Raises:
-        CommandFailed: Econode could not run the command, has stopped it, or has lost a result of
-            a command that succeeded. After a failed one, `summary.error` names such a loss.
+        CommandFailed: Econode could not run the command, or has stopped it. Or the command
+            has succeeded, and a result is lost, or held while an old file would pass for it. After
+            a failed one, `summary.error` names a loss.
     """
     if capture_output:
         stdout = PIPE if stdout is None else stdout
@@ -246,7 +247,8 @@ def fetch(
         The job's state, and the files that have arrived or are held.
 
     Raises:
-        CommandFailed: The files could not be fetched, or the command was stopped.
+        CommandFailed: The files could not be fetched, the command was stopped, or an old file
+            would pass for a held result.
     """
     request = make_job_request("fetch", job, accept)
     return spawn(request, node, False, stdin=DEVNULL, stdout=DEVNULL, stderr=DEVNULL).summary

@@ -137,7 +137,8 @@ class Workspace:
             The exit code, the captured output, and the summary. Its `cost` is the workspace's.
 
         Raises:
-            CommandFailed: The workspace has ended, or a step has succeeded and a result is lost.
+            CommandFailed: The workspace has ended, or a step has succeeded and a result is lost,
+                or held while an old file would pass for it.
         """
         if self._is_closed:
             raise ValueError("the workspace is closed")
@@ -220,7 +221,8 @@ class Workspace:
             The whole cost, and the files that have arrived now or are held.
 
         Raises:
-            CommandFailed: Econode had stopped the workspace, or has lost a result.
+            CommandFailed: Econode had stopped the workspace, has lost a result, or still holds one
+                for which an old file would pass.
         """
         self._end()
         check_summary(self._attendant.summary)

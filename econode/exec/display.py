@@ -2,6 +2,7 @@
 
 import os
 import select
+import signal
 import termios
 import threading
 import time
@@ -54,6 +55,7 @@ class Display:
         self._has_named_wait = False
         self._shown_s = time.monotonic()
         self._printed: set[Text] = set()
+        self.closed_streams: set[int] = set()
         self.forward_signal: Callable[[int, float], bool] | None = None
         self.sent_signals: set[int] = set()
 
@@ -96,12 +98,29 @@ class Display:
                 data = data.replace(b"\n", b"\r\n")
             _write_all(stream, data)
 
+    def relay(self, stream: int, data: bytes, on_closed: Callable[[int], None]) -> None:
+        """Write a command's output. If its reader has gone, as `head` does, drop it instead.
+
+        `on_closed` is called once for such a stream, so that the command learns of it.
+        """
+        if stream in self.closed_streams:
+            return
+        try:
+            self.write(stream, data)
+        except BrokenPipeError:
+            self.closed_streams.add(stream)
+            self.sent_signals.add(signal.SIGPIPE)
+            on_closed(stream)
+
     def word(self, text: Text) -> str:
         return word_text(self.interface, text)
 
     def print_status(self, message: Text) -> None:
         text = self.word(message)
-        with self.lock:
+        with (
+            self.lock,
+            suppress(BrokenPipeError),
+        ):  # the files come also after `2>&1 | head`
             self.summary.notes.append(make_printable(text))
             del self.summary.notes[:-_NOTES_MAX]
             if self._is_raw:

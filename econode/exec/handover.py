@@ -65,6 +65,8 @@ class CommandOptions(TypedDict, total=False):
             {.}, {/}, {//}, {/.} and {#}. A list gives the inputs themselves.
         columns: With `each`: read a CSV or TSV table, and fill {1} and {name}.
         resume: With `each`: skip the inputs that have succeeded.
+        after_edit: With resume=True: what becomes of the finished inputs if files have changed.
+            Give redo or keep. Default: ask, or refuse without a terminal.
         all_inputs: With `each`: let every run see all inputs.
         yes: Agree that a partner can read the current folder, and ask nothing.
         inside: The id of a running job or workspace, in whose container the command runs as a step.
@@ -92,6 +94,7 @@ class CommandOptions(TypedDict, total=False):
     each: str | Sequence[str] | None
     columns: bool
     resume: bool
+    after_edit: str | None
     all_inputs: bool
     yes: bool
     inside: Annotated[str, msgspec.Meta(pattern="^[0-9a-f]{4,64}$", max_length=64)] | None

@@ -28,8 +28,8 @@ class Summary:
             `"agree-in-part"`, `"outvoted"`, `"differ"` or `"unchecked"`. The other keys are
             `detail`, `varying`, `excused`, `outvoted`, `blamed`, `versions` and `checks`.
         notes: The lines that `econode exec` would print beside the command's output.
-        error: Why Econode has failed or has stopped the command, with the keys `type`, `detail`,
-            `where` and `remedy`; else None.
+        error: Why Econode has failed, has stopped the command or could not put its results in
+            place, with the keys `type`, `detail`, `where` and `remedy`; else None.
     """
 
     job: str = ""

@@ -178,6 +178,8 @@ class Acceptance:
                 return "it is a link here, whose target was not sent; copy the held files yourself"
             if self._tree.is_obstructed(held.entry, paths):
                 return "a link, a file or a folder is in its way here"
+            if self._would_cut(held) and not choice.may_overwrite(held):
+                return "it may be cut short, and would replace yours; give --accept its exact name"
             overwrites = held.reason.needs_name or self._has_changed(held)
             if (overwrites or (held.store and has_surplus)) and not choice.may_overwrite(held):
                 if held.is_unconfirmed:
@@ -187,6 +189,11 @@ class Acceptance:
         if any(self._tree.digest_rest(store, paths) != rest for store, rest in rests.items()):
             return "it would mix with files that the run has not seen; send them, and run again"
         return ""
+
+    def _would_cut(self, held: Held) -> bool:
+        """Whether an unfinished file would replace a whole one, without the user's knowing."""
+        is_known = held.is_named and get_job(held.run) == self._job
+        return held.is_unfinished and bool(held.local) and not is_known
 
     def _is_unsent_link(self, path: bytes) -> bool:
         local = self._tree.read(path)
@@ -208,4 +215,8 @@ def _is_whole_database(held: Held) -> bool:
 def list_approvable(records: Collection[Held]) -> list[Held]:
     """The held changes that one yes can cover."""
     units = group_by_unit(held for held in records if not (held.is_unconfirmed or held.is_bound))
-    return [held for unit in units if not any(x.reason.needs_name for x in unit) for held in unit]
+    return [held for unit in units if not any(map(_needs_own_yes, unit)) for held in unit]
+
+
+def _needs_own_yes(held: Held) -> bool:
+    return held.reason.needs_name or held.is_unfinished

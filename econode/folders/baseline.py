@@ -154,6 +154,11 @@ def name_bundled_topic(job: str) -> str:
     return f"job {job} bundled"
 
 
+def name_killed_topic(job: str) -> str:
+    """Lists the steps of a workspace that Econode has killed, until their files are held."""
+    return f"job {job} killed"
+
+
 def note_attendant(history: History, job: str) -> None:
     """Record that this process will deliver a job's files."""
     history.put(f"job {job}", {b"attendant": b"%d" % os.getpid()})

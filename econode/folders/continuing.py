@@ -16,7 +16,8 @@ class Continuation:
     """The held results that a run starts from, and the `locations` of their files.
 
     The `missing` ones are other sellers', and for the owner also those of tokens. The `lapsed` ones
-    have just stopped counting.
+    have just stopped counting. The `inherited` paths of the overlay are not held: they are results
+    of the jobs before a follower, in places that would stay at home.
     """
 
     overlay: dict[bytes, Entry] = field(default_factory=dict)
@@ -24,6 +25,11 @@ class Continuation:
     sets: dict[bytes, list[bytes]] = field(default_factory=dict)
     missing: list[Held] = field(default_factory=list)
     lapsed: list[Held] = field(default_factory=list)
+    inherited: set[bytes] = field(default_factory=set)
+
+    def list_held_paths(self) -> set[bytes]:
+        """The paths of the overlay that only their own seller may get."""
+        return self.overlay.keys() - self.inherited
 
     def lay_over(self, sent: Mapping[bytes, Entry]) -> Mapping[bytes, Entry]:
         if not self.overlay:

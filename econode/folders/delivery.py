@@ -14,10 +14,10 @@ import msgspec
 from msgspec.structs import replace
 
 from econode.folders import appending, times
-from econode.folders.baseline import is_workspace, name_bundled_topic
+from econode.folders.baseline import is_workspace, name_bundled_topic, name_killed_topic
 from econode.folders.git_stand_in import SEND_HISTORY, read_unanswered
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults
-from econode.folders.judging import EmptyFate, Incoming, Judge, Run
+from econode.folders.judging import EmptyFate, Incoming, Judge, Run, RunEnd
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
 from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
@@ -64,13 +64,20 @@ class Delivery:
         self.report = Report()
         self._touched_markers: list[bytes] = []
         self._settled: dict[bytes, Entry] = {}
+        self._end = RunEnd.EXITED
         self._placer = Placer(self._tree, run.job, self.report)
         self._placed_topic = name_placed_topic(run.job, run.part)
 
     def deliver(
-        self, reported: Sequence[Entry], download: Download, settled: Collection[bytes] = ()
+        self,
+        reported: Sequence[Entry],
+        download: Download,
+        settled: Collection[bytes] = (),
+        end: RunEnd = RunEnd.EXITED,
     ) -> None:
         """An earlier fetch has already dealt with the `settled` changes, in the same version."""
+        has_killed_step = self._history.read(name_killed_topic(self._run.job))
+        self._end = RunEnd.STOPPED if has_killed_step else end
         placed = self._history.read(self._placed_topic)
         changes = self._add_undone(reported, placed)
         self._settled = {path: changes.pop(path) for path in settled}
@@ -95,11 +102,9 @@ class Delivery:
         """Save what the run wrote outside the project. It is never put in place."""
         classifier = Classifier(self._project.folder)
         folder = f"{RESULTS_FOLDER}/{self._run.name}/outside/".encode()
-        files = [
-            entry
-            for entry in times.correct_times(files, ())
-            if _may_be_result(entry) and not self._is_saved(folder + entry.path, entry)
-        ]
+        results = list(filter(_may_be_result, times.correct_times(files, ())))
+        self.report.outside |= {_locate_outside(entry.path): entry for entry in results}
+        files = [entry for entry in results if not self._is_saved(folder + entry.path, entry)]
         no_chunks = LocalChunks(b"", (), {})
         with (
             stage(self._project, self._run.name, files, no_chunks, download) as staged,
@@ -294,12 +299,14 @@ class Delivery:
             rival = incoming.get(held.entry.path)
             if rival and fingerprint(rival.entry) != fingerprint(held.entry):
                 rival.hold = Hold.CHANGED
+        self._mark_unfinished(incoming, carried, older, placed)
         judge.decide(incoming)
         if self._run.is_unconfirmed:
             for change in incoming.values():
                 change.hold = change.hold or Hold.UNKNOWN
         else:
             self._retire(older, incoming)
+            self._set_programs_aside(incoming.values())
         self._hold([change for change in incoming.values() if change.hold], carried, placed)
         bare = _list_bare_folders(incoming)
         self._place([x for path, x in incoming.items() if not (x.hold or path in bare)])
@@ -307,6 +314,58 @@ class Delivery:
         if still_held:
             self.report.remarks |= dict.fromkeys(self._touched_markers, _TOUCHED)
         self._discard([held for path, held in carried.items() if path not in still_held])
+
+    def _mark_unfinished(
+        self,
+        incoming: dict[bytes, Incoming],
+        carried: dict[bytes, Held],
+        older: list[Held],
+        placed: dict[bytes, bytes],
+    ) -> None:
+        """Mark the changes that may be cut short, as far as they must wait for that."""
+        judged = dict(carried)
+        replaceable = placed  # what an earlier fetch has brought while the command ran
+        if is_workspace(self._history, self._run.job):  # it reports all its steps' files each time
+            judged |= {x.entry.path: x for x in older if x.run == self._run.name and x.counts}
+            replaceable = {}
+        for path, change in incoming.items():
+            replaces = change.local_fingerprint not in (b"", replaceable.get(path))
+            must_wait = replaces or self._end is RunEnd.STOPPED
+            if (held := judged.get(path)) and fingerprint(held.entry) == fingerprint(change.entry):
+                change.is_unfinished = must_wait and held.is_unfinished
+            else:
+                change.is_unfinished = must_wait and self._end is not RunEnd.EXITED
+
+    def _set_programs_aside(self, changes: Iterable[Incoming]) -> None:
+        """Remove the built programs whose successors are held, so that nobody runs the old ones.
+
+        Their tool builds them again. A program that was built here during the run stays.
+        """
+        held = [x for x in changes if x.hold and x.local_fingerprint and not x.is_unfinished]
+        if not held or self._baseline.is_delivered:
+            return
+        from econode.project.build_folders import BuildFolders  # few deliveries need it
+
+        terms = self._baseline.terms
+        builds = BuildFolders(self._tree.locate, terms.working_folder)
+        outdated = [
+            change
+            for change in held
+            if change.hold not in (Hold.CHANGED, Hold.OPEN)
+            and change.local_fingerprint != fingerprint(change.entry)
+            and change.local is not None
+            and (change.hold is not Hold.WITHHELD or change.local.modified_ns < terms.sent_ns)
+            and not self._tree.is_linked(change.entry.path)
+            and builds.is_program(change.entry.path)
+        ]
+        for change in outdated:
+            change.local = Entry(change.entry.path, Kind.DELETED)
+        placer = Placer(self._tree, self._run.job, Report())
+        try:
+            placer.place([Step(Entry(change.entry.path, Kind.DELETED)) for change in outdated])
+        finally:
+            self._placer.placed |= placer.placed
+            self.report.set_aside.update(placer.placed)
 
     def _list_carried(self, changes: Mapping[bytes, Entry]) -> dict[bytes, Held]:
         """The held results that the run started from and has left as they were."""
@@ -432,6 +491,9 @@ class Delivery:
         self, changes: list[Incoming], carried: dict[bytes, Held], placed: dict[bytes, bytes]
     ) -> None:
         conflicts = {x.set_root or x.entry.path for x in changes if self._is_conflict(x, placed)}
+        if self._end is RunEnd.RUNNING:  # no other run may start from half of a running one's file
+            cut = (x for x in changes if x.is_unfinished and x.entry.path not in carried)
+            conflicts.update(x.set_root or x.entry.path for x in cut)
         try:
             for change in changes:
                 path = change.entry.path
@@ -441,6 +503,7 @@ class Delivery:
                 held.reason = change.hold
                 held.is_own_source = change.is_own_source
                 held.is_bound = change.is_bound
+                held.is_unfinished = change.is_unfinished
                 earlier = [run for run in held.runs if run != self._run.name]
                 held.runs = [*earlier[-_RUNS_KEPT:], self._run.name]
                 held.local = self._tree.read_fingerprint(path)
@@ -514,6 +577,11 @@ def _may_be_result(entry: Entry) -> bool:
     name = os.path.basename(entry.path)
     is_state = name.startswith(b".") and name not in HIDDEN_STORE_FILES
     return not (entry.path.startswith(b"HOME/.") and (is_state or name.endswith(b"lock")))
+
+
+def _locate_outside(path: bytes) -> bytes:
+    """The location of a file from outside the project, as a shell would spell it."""
+    return b"~" + path.removeprefix(b"HOME") if path.startswith(b"HOME/") else b"/" + path
 
 
 def _is_econodes(path: bytes) -> bool:

@@ -61,6 +61,8 @@ class Held(msgspec.Struct, kw_only=True):
     """Whether the user has been shown the change."""
     is_unconfirmed: bool = False
     """Whether a check has failed to confirm its run. The user must name that run to accept it."""
+    is_unfinished: bool = False
+    """Whether its command was stopped or still ran, so that the file may be cut short."""
     is_bound: bool = False
     """Whether it is a build's state that works only at its seller. Only its name accepts it."""
     is_replaced_by_edit: bool = False

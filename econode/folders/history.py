@@ -26,6 +26,8 @@ _FORMAT = Format(
 )
 EMPTY_TOPIC = "delivered empty"
 """The fingerprints of the files and folders that have arrived only because they were empty."""
+LEFT_THERE_TOPIC = "left there"
+"""The places whose held results the user does not need on this machine."""
 _TOKEN_MARK = " of token "
 _JOB_KEPT_SECONDS = 90 * 86_400
 _UNFETCHED_KEPT_SECONDS = 400 * 86_400

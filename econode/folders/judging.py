@@ -23,6 +23,7 @@ from econode.folders.local_tree import (
     is_member,
     to_path,
 )
+from econode.folders.placing import name_undo_topic
 from econode.folders.repository import TrackedPaths
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project import file_kinds
@@ -40,6 +41,16 @@ class EmptyFate(Enum):
     DROPPED = auto()
 
 
+class RunEnd(Enum):
+    """How far a run has come when its files are delivered."""
+
+    EXITED = auto()
+    """It has ended by itself, with any exit code."""
+    RUNNING = auto()
+    STOPPED = auto()
+    """Econode or the seller has ended it."""
+
+
 @dataclass(slots=True)
 class Incoming:
     """A change that differs from this machine's `local` version, with its file at `source`.
@@ -52,6 +63,7 @@ class Incoming:
     local: Entry | None
     hold: Hold | None = None
     is_append: bool = False
+    is_unfinished: bool = False
     kind: FileKind = FileKind.DATA
     origin: Origin = Origin.ABSENT
     is_own_source: bool = False
@@ -149,6 +161,7 @@ class Judge:
             policy_hold = self.apply_policy(change)
             change.hold = change.hold or self._find_conflict(change, making_way) or policy_hold
         self._release_empty(incoming)
+        _hold_unfinished(incoming)
         self._hold_bound_state(incoming)
         self._hold_twins(incoming)
         self._check_stores_and_open_files(incoming)
@@ -389,7 +402,7 @@ class Judge:
                 continue
             # The runs of one `--each` may each write their own region of an array.
             is_region = self._run.part and not store.files and path not in self._baseline.overlay
-            if not (is_region and self._history.get(f"job {self._run.job} undo", path)):
+            if not (is_region and self._history.get(name_undo_topic(self._run.job), path)):
                 return self._name_conflict(path)
         return None
 
@@ -425,6 +438,12 @@ def _changes_shape(change: Incoming) -> bool:
     """Whether a folder replaces a file or a link, or the reverse."""
     kinds = {change.entry.kind, change.local.kind if change.local else Kind.FILE}
     return len(kinds) == 2 and Kind.FOLDER in kinds and Kind.DELETED not in kinds
+
+
+def _hold_unfinished(incoming: dict[bytes, Incoming]) -> None:
+    for change in incoming.values():
+        if change.is_unfinished and change.empty_fate is not EmptyFate.DROPPED:
+            change.hold = change.hold or Hold.UNKNOWN
 
 
 def _hold_whole_sets(incoming: dict[bytes, Incoming]) -> None:

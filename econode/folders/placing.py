@@ -55,6 +55,10 @@ class Report:
     discarded: set[bytes] = field(default_factory=set)
     lost: set[bytes] = field(default_factory=set)
     """These two hold the seller's names for temporary files, and for results beyond a limit."""
+    outside: dict[bytes, Entry] = field(default_factory=dict)
+    """The files that the run has written outside the project, by their locations there."""
+    set_aside: set[bytes] = field(default_factory=set)
+    """The outdated programs that were moved to the backups, since their successors are held."""
 
     def add(self, other: "Report") -> None:
         self.applied += other.applied
@@ -65,6 +69,8 @@ class Report:
         self.remarks |= other.remarks
         self.discarded |= other.discarded
         self.lost |= other.lost
+        self.outside |= other.outside
+        self.set_aside |= other.set_aside
 
 
 class Step(NamedTuple):
@@ -97,6 +103,11 @@ def name_placed_topic(job: str, part: str = "") -> str:
     return f"job {job} {part} placed"
 
 
+def name_undo_topic(job: str) -> str:
+    """The history's topic for a job's journal, which has a `Former` for each path."""
+    return f"job {job} undo"
+
+
 def name_unexecutable_topic(job: str) -> str:
     """The history's topic for the files that a job has delivered without their right to run."""
     return f"job {job} unexecutable"
@@ -108,7 +119,7 @@ class Placer:
     def __init__(self, tree: LocalTree, job: str, report: Report) -> None:
         self._tree = tree
         self._history = tree.project.history
-        self._topic = f"job {job} undo"
+        self._topic = name_undo_topic(job)
         self._unexecutable_topic = name_unexecutable_topic(job)
         self._report = report
         self.placed: dict[bytes, bytes] = {}

@@ -61,14 +61,19 @@ def pack(
     make_meter: MakeMeter = show_nothing,
     git_view: GitView = GitView.NONE,
     recipient: Recipient | None = None,
+    follower: str = "",
 ) -> Shipment:
     """Scan a project for a job at `seller`; None stands for several machines.
 
-    Raises Problem or OSError.
+    `follower` is that job, if it follows others. Raises Problem or OSError.
     """
     with project.history.lock_folder():  # else the scan could see half of a delivery
         scan = scan_project(project, scope, make_meter, recipient)
         continuation = find_continuation(project, scan, seller)
+        if follower:
+            from econode.folders.following import add_unsent_results  # only `--after` needs it
+
+            add_unsent_results(project, scan, follower, continuation)
     git = _stand_in_for_git(project, scope, scan, git_view, continuation.overlay)
     scan.included = git.list_outer_entries(scope.root) | scan.included
     terms = make_terms(scope, scan, may_replace_data, git_view if git.programs else GitView.NONE)

@@ -9,7 +9,7 @@ import msgspec
 from econode.folders.baseline import is_workspace, load_terms
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults, get_job
 from econode.folders.local_tree import LocalTree, fingerprint, is_folder
-from econode.folders.placing import Former, Placer, Report, Step, name_placed_topic
+from econode.folders.placing import Former, Placer, Report, Step, name_placed_topic, name_undo_topic
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry, Kind
 from econode.project.file_sets import FileSets
@@ -24,7 +24,7 @@ def undo(project: Project, job: str) -> Report:
     history = project.history
     tree = LocalTree(project, load_terms(history, job).links)
     report = Report()
-    topic = f"job {job} undo"
+    topic = name_undo_topic(job)
     with (
         history.lock_folder(),
         tempfile.TemporaryDirectory(prefix=PARTIAL_PREFIX.encode(), dir=project.prefix) as staging,

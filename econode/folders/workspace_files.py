@@ -24,6 +24,7 @@ from econode.folders.baseline import (
     load_baseline,
     load_terms,
     make_terms,
+    name_killed_topic,
 )
 from econode.folders.chunking import Stamp, cut_bytes, make_stamp
 from econode.folders.commit_facts import UnknownCommit, list_tips
@@ -165,6 +166,16 @@ class WorkspaceFiles:
         """The present turn, and the recipe of the changes that have been delivered."""
         notes = self._load()
         return notes.turn, notes.recipe
+
+    def note_killed(self, step: int) -> None:
+        """Until `forget_killed`, all changes are held, since that step may have cut them short."""
+        self._history.put(name_killed_topic(self._job), {b"%d" % step: b""})
+
+    def list_killed(self) -> list[int]:
+        return list(map(int, self._history.read(name_killed_topic(self._job))))
+
+    def forget_killed(self, steps: Iterable[int]) -> None:
+        self._history.forget(name_killed_topic(self._job), [b"%d" % step for step in steps])
 
     def read_tips(self) -> dict[bytes, list[bytes]]:
         return self._load().tips

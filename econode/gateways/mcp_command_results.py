@@ -4,6 +4,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from itertools import islice
 
+from econode.exec.display import OWN_FAILURE_EXIT_CODE
 from econode.exec.summary import Summary
 from econode.text.json_text import make_printable
 from econode.text.terminal import TerminalFilter
@@ -17,10 +18,10 @@ _ITEM_CHARS_MAX = 500
 
 @dataclass
 class CommandResult:
-    """A command's state. `cost` is in credits. `stopped` says why Econode has ended it. Files that
-    have `arrived` are in the folder. Those `held` wait for the owner, and those that `stayed_home`
-    were not sent. `check` has the verdict of a checked command. Give `workspace` to the next
-    call that belongs in the same container."""
+    """A command's state. `cost` is in credits. `stopped` says why Econode has ended it, or why its
+    `exit_code` is 125. Files that have `arrived` are in the folder. Those `held` wait for the
+    owner, and those that `stayed_home` were not sent. `check` has the verdict of a checked command.
+    Give `workspace` to the next call that belongs in the same container."""
 
     job: str
     running: bool
@@ -44,7 +45,7 @@ def describe(summary: Summary, output: str) -> CommandResult:
     return CommandResult(
         job=summary.job[:12],
         running=summary.running,
-        exit_code=summary.exit_code,
+        exit_code=OWN_FAILURE_EXIT_CODE if error and summary.exit_code == 0 else summary.exit_code,
         stopped="; ".join(filter(None, map(error.get, ("detail", "remedy")))),
         cost=summary.cost,
         output=output,

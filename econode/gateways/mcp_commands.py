@@ -291,7 +291,7 @@ class CommandTools:
         return self._latest
 
     async def fetch_files(self, job: _JobId) -> CommandResult:
-        """Bring the files that a command has written so far into the folder. It goes on."""
+        """Bring a command's new files into the folder. It goes on, so replacements are held."""
         try:
             summary = await async_commands.fetch(await self._check_own(job), node=self._connect())
         except CommandFailed as failure:
@@ -301,7 +301,7 @@ class CommandTools:
         return describe(summary, "")
 
     async def cancel_command(self, job: _JobId) -> CommandResult:
-        """Stop a command, a step or a workspace. Its time so far is paid, and its files arrive."""
+        """Stop a command, a step or a workspace. Its time is paid, and its files are held."""
         if "-" not in job:
             await self._cancel(whole_id := await self._check_own(job))
             if (lineage := self._workspaces.find(job)) and lineage.jobs[-1] == whole_id:

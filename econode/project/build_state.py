@@ -60,6 +60,11 @@ def find_environments(
     return {path: root for path, root in roots.items() if root}
 
 
+def is_build_state(path: bytes) -> bool:
+    """Whether a name is that of a build's configuration, or of a compiler's list of headers."""
+    return bool(_STATE.search(path))
+
+
 def list_bound_state(sources: Mapping[bytes, bytes], exists: Callable[[bytes], bool]) -> set[bytes]:
     """The changed state of builds that names the seller's paths, with the rest of its tree's state.
 
@@ -75,7 +80,7 @@ def list_bound_state(sources: Mapping[bytes, bytes], exists: Callable[[bytes], b
         """The build trees around a path, the nearest first."""
         return filter(is_tree, (*list_parents(path), b""))
 
-    state = list(filter(_STATE.search, sources))
+    state = list(filter(is_build_state, sources))
     bound = {path for path in state if sources[path] and _names_foreign_path(path, sources[path])}
     # Half of a configuration, laid over the one that was made here, would break that as well.
     trees = {tree for path in bound for tree in islice(list_trees(path), 1)}

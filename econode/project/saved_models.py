@@ -54,6 +54,11 @@ def name_set(folder: bytes) -> bytes:
     return (folder or b".") + b"/"
 
 
+def may_be_checkpoint(name: str) -> bool:
+    """Whether a file has a format in which programs save their models."""
+    return bool(_WEIGHTS.search(name) or _ARRAYS.search(name))
+
+
 class ModelFinder:
     """`exists` says whether any version of the project has a path.
 

@@ -100,6 +100,7 @@ CASES: tuple[tuple[msgspec.Struct, list[tuple[str, Any]]], ...] = (
     (steps.PollStep(_RUN, 7, 8), [_SHORT_ID, ("offset", -1)]),
     (steps.FeedStep(_RUN, 7, 0, b"yes\n", is_last=True), [("step", -1)]),
     (steps.Signal(_RUN, 7, 1, "SIGTERM"), [("name", "15")]),
+    (steps.CloseOutput(_RUN, None, 1), [("stream", 0), ("step", -1)]),
     (steps.StepProgress(True, log=b"\1\0\0\0\3ok\n", exit_code=0), [("exit_code", 256)]),
     (systems.Stock(systems.SystemPart(b"/usr", _RECIPE)), [("part", [b"/" * 4_096, _RECIPE])]),
     (systems.Stocked(b"\0\1\0"), []),

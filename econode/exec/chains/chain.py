@@ -22,6 +22,7 @@ from econode.folders import inheriting
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import load_baseline, load_terms
 from econode.folders.consent import Consent, read_sellers
+from econode.folders.following import note_followed
 from econode.folders.held import Held
 from econode.folders.inheriting import ChainNotes, load_chain, load_start
 from econode.folders.project import Project
@@ -293,7 +294,9 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     notes = msgspec.structs.replace(notes, predecessors=awaited, absorbed=notes.absorbed + absorbed)
     only_seller = sellers[0] if len(sellers) == 1 else None
     terms = load_terms(history, short_id)
-    shipment = pack(project, scope, only_seller, terms.may_replace_data, git_view=terms.git_view)
+    note_followed(history, short_id, notes.absorbed)  # release 0.7.0 has not recorded them
+    may_replace, git_view = terms.may_replace_data, terms.git_view
+    shipment = pack(project, scope, only_seller, may_replace, git_view=git_view, follower=short_id)
     common = dict(shipment.entries)
     baseline = shipment.baseline
     sweep = None if follower.command else load_notes(history, short_id)
@@ -329,12 +332,6 @@ def _restart(link: Link, project: Project, follower: JobShown, notes: ChainNotes
     baseline.save(history, short_id)
     if sweep:
         msgspec.structs.replace(sweep, held_sets=dict(baseline.held_sets)).save(history, short_id)
-    left = (path for job in absorbed for path in inheriting.read_left(history, job))
-    if path := next(filter(baseline.terms.is_withheld, left), None):
-        name = path.decode(errors="replace")
-        link.display.print_status(
-            f"job {short_id} lacks {name}, which stays here; see " + flag("--dry-run")
-        )
     then = f"follows job {notes.predecessors[-1]}" if notes.predecessors else "goes on"
     link.display.print_status(f"job {short_id} {then}, with the project as it is now")
 

@@ -8,13 +8,14 @@ from econode.exec import routes
 from econode.exec.chains.chain import Chain
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
-from econode.exec.deliver.retrieval import fetch
+from econode.exec.deliver.retrieval import fetch_whole
 from econode.exec.describe.option import Interface
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import is_attended, load_baseline
+from econode.folders.following import note_followed
 from econode.folders.project import Project
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
@@ -43,6 +44,7 @@ def resolve_after(job: OpenJob) -> Chain | None:
         detail = f"expected jobs of one project, got those of {root} and of {other_roots[0]}"
         raise Problem("invalid-request", detail, where=_AFTER)
     project = job.open_project(os.fsencode(root))
+    note_followed(project.history, job.short_id, (shorten(each.id) for each in earlier))
     for each in earlier:
         if not job.options.is_detached:
             _take_results(job, project, _await_success(job, each))
@@ -94,10 +96,10 @@ def fetch_earlier(link: Link, job: str) -> None:
     own = link.job
     link.turn_to(job)
     try:
-        has_failed = fetch(link, job, accepts=False, paths=())
+        is_whole = fetch_whole(link, job)
     finally:
         link.turn_to(own)
     link.display.note_other_job()
-    if has_failed:
+    if not is_whole:
         detail = f"the results of job {shorten(job)} are not all here"
         raise Problem("undelivered", detail, remedy=f"econode job fetch {shorten(job)}")

@@ -11,7 +11,7 @@ from econode.exec.checks.conclusion import Checks, describe, make_summary, open_
 from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Verdict, Witness
 from econode.exec.checks.witnesses import Runner, SellerWitness, SharedInput, Task
-from econode.exec.deliver.reporter import choose_exit_code, make_reporter
+from econode.exec.deliver.reporter import make_reporter
 from econode.exec.display import Display, describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
@@ -185,4 +185,4 @@ def _finish(
         versions = checks.name_versions(task)
         remedy = f"the output and the files are in {versions}" if versions else ""
         raise Problem(verdict.finding.value, sentence, remedy=remedy)
-    return choose_exit_code(exit_code, report)
+    return reporter.conclude(exit_code, report)

@@ -3,7 +3,7 @@
 import signal
 from contextlib import suppress
 
-from econode.exec.deliver.reporter import choose_exit_code, explain_delivery_errors, make_reporter
+from econode.exec.deliver.reporter import explain_delivery_errors, make_reporter
 from econode.exec.display import describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
@@ -36,11 +36,11 @@ def deliver(job: OpenJob, packer: Packer, purchase: Purchase, ending: Ending) ->
         state += f", {describe_cost(job.link.call(SHOW, prefix=job.link.job))}"
     reporter = make_reporter(job, shipment)
     display.print_status(f"{state}; {reporter.describe_changes(report)}")
-    if outcome.exit_code and not ending.is_interrupted:
+    if outcome.exit_code and not (ending.is_interrupted or display.closed_streams):
         _explain_failure(job, packer, purchase.parcel, ending.output_tail)
     report = reporter.finish(report, may_ask=not job.options.is_confirmed)
     if outcome.exit_code is not None:
-        return choose_exit_code(outcome.exit_code, report)
+        return reporter.conclude(outcome.exit_code, report)
     if ending.is_interrupted:
         return INTERRUPTED_EXIT_CODE
     raise ending.problem or command.find_problem() or command.seller.make_problem(outcome.failure)

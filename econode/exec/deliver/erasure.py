@@ -15,7 +15,7 @@ from econode.exec.place.system_answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
 from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
 from econode.folders.consent import SELLERS_TOPIC
-from econode.folders.history import History
+from econode.folders.history import LEFT_THERE_TOPIC, History
 from econode.formats.commands.messages import Done, Forget
 from econode.problem import Problem
 from econode.text.wording import flag
@@ -53,7 +53,8 @@ def forget_project(job: OpenJob) -> int:
             job.display.print_status(f"not deleted at {reason}")
     if job.options.on is None and not has_failed:
         for history in _open_each(roots):
-            history.forget(UNFETCHED_TOPIC)
+            for topic in (UNFETCHED_TOPIC, *history.list_everybodys(LEFT_THERE_TOPIC)):
+                history.forget(topic)
     job.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
     return OWN_FAILURE_EXIT_CODE if has_failed else 0
 

@@ -4,6 +4,9 @@ import os
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import replace
+from itertools import product
+
+import msgspec
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
 from econode.exec.job import OpenJob
@@ -35,6 +38,7 @@ _HEADINGS = {
     Hold.SET: "belongs together with those",
 }
 """In the order in which they are listed."""
+_UNFINISHED = "perhaps cut short, since the command had not finished"
 
 
 @contextmanager
@@ -60,11 +64,6 @@ def has_failed(report: Report) -> bool:
     )
 
 
-def choose_exit_code(exit_code: int, report: Report) -> int:
-    """A command's own failure wins over trouble with its results."""
-    return exit_code or (OWN_FAILURE_EXIT_CODE if has_failed(report) else 0)
-
-
 class Reporter:
     """Reports on one job. Methods raise OSError or Problem."""
 
@@ -85,6 +84,8 @@ class Reporter:
             "deleted": deleted,
         }
         parts = [f"{verb} {self._names.summarize(paths)}" for verb, paths in verbs.items() if paths]
+        if report.set_aside:
+            parts.append(f"set aside your outdated {self._names.summarize(report.set_aside)}")
         if report.held:
             parts.append(f"{format_count(len(list_paths(report.held)), 'change')} held")
         return "; ".join(parts) or "no file changed"
@@ -94,7 +95,7 @@ class Reporter:
 
         Unless it `repeats`, held changes are listed in full only if one of them is new.
         """
-        self._print_notes(report, can_undo=bool(report.replaced))
+        self._print_notes(report, can_undo=bool(report.replaced or report.set_aside))
         unconfirmed = [held for held in report.held if held.is_unconfirmed]
         if unconfirmed:
             self._display.print_status(self._describe_versions(unconfirmed))
@@ -110,6 +111,28 @@ class Reporter:
         report = replace(report, held=report.held + unconfirmed + bound)
         self._fill_summary(report)
         return report
+
+    def conclude(self, exit_code: int, report: Report) -> int:
+        """The exit code after `finish`. The command's own failure wins over its results' trouble.
+
+        After 0, no later step finds an old file where it would find a result at home.
+        """
+        if exit_code:
+            return exit_code
+        if has_failed(report):
+            return OWN_FAILURE_EXIT_CODE
+        if not (report.held or report.outside or report.discarded):
+            return 0
+        from econode.exec.deliver.outdated_results import explain_outdated  # few runs need it
+
+        if (found := explain_outdated(self._project, self._job, self._names, report)) is None:
+            return 0
+        problem, held = found
+        self._display.print_status(f"{problem.detail}. {problem.remedy}")
+        if held:  # a person has just read this advice, and a program has not
+            problem = problem.reword(remedy=f"{self._advise(held)}. {problem.remedy}")
+        self._display.note_problem(problem)
+        return OWN_FAILURE_EXIT_CODE
 
     def _fill_summary(self, report: Report) -> None:
         def list_applied(*kinds: Kind) -> list[str]:
@@ -192,8 +215,11 @@ class Reporter:
 
     def _describe_held(self, records: list[Held]) -> Iterator[str]:
         shown = list_paths(records)
-        for reason, heading in _HEADINGS.items():
+        for (reason, heading), is_unfinished in product(_HEADINGS.items(), (False, True)):
             chosen = [x for x in records if x.reason is reason and x.entry.path in shown]
+            chosen = [held for held in chosen if held.is_unfinished is is_unfinished]
+            if is_unfinished:
+                heading = _UNFINISHED if reason is Hold.UNKNOWN else f"{heading}; {_UNFINISHED}"
             deleted = [held for held in chosen if held.entry.kind is Kind.DELETED]
             written = [held for held in chosen if held.entry.kind is not Kind.DELETED]
             parts = [self._list(written)] if written else []
@@ -238,7 +264,12 @@ class Reporter:
     def _advise(self, records: list[Held]) -> str:
         line = "Close what is open. " if any(x.reason is Hold.OPEN for x in records) else ""
         command = f"econode job fetch {self._job} --accept"
-        places = self._list_places(list_approvable(records))
+        # Its own job's unfinished files have been named, so their folder accepts them.
+        named = [
+            msgspec.structs.replace(x, is_unfinished=False) if get_job(x.run) == self._job else x
+            for x in records
+        ]
+        places = self._list_places(list_approvable(named))
         if all(held.reason is Hold.WITHHELD for held in records):
             return f"{line}Copy what you need from {self._names.show(RESULTS_FOLDER.encode())}"
         if not places:
@@ -265,6 +296,8 @@ def _list_acceptable(records: list[Held]) -> list[Held]:
 def _name_reason(held: Held) -> str:
     if held.is_unconfirmed:
         return "unconfirmed"
+    if held.is_unfinished:
+        return "unfinished"
     return "partner-paths" if held.is_bound and held.reason is not Hold.OPEN else held.reason.value
 
 

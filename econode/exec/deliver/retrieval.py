@@ -4,7 +4,9 @@ import os
 from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import replace
+from typing import NamedTuple
 
+from econode.client.address import read_token_variable
 from econode.exec.deliver.earlier_command import (
     advise_system,
     find_command,
@@ -40,10 +42,62 @@ from econode.schemas.jobs import JobShown
 from econode.text.wording import Text, join
 
 
+class _Fetched(NamedTuple):
+    """One job's delivery. It `is_partial` if some files did not come, and `was_stopped` if some
+    are those of a command that Econode or its seller has ended."""
+
+    job: str
+    reporter: Reporter
+    report: Report
+    is_partial: bool
+    was_stopped: bool
+
+
 def fetch(link: Link, prefix: str, accepts: bool, paths: Sequence[str]) -> int:
     job = link.call(SHOW, prefix=prefix)
     with closing(_open_project(link, job)) as project:
-        return _fetch_into(project, link, job, accepts, paths)
+        return _conclude(project, link, _fetch_into(project, link, job, accepts, paths))
+
+
+def fetch_whole(link: Link, prefix: str) -> bool:
+    """Fetch a job for one that continues it. Returns whether all its files are here, or held."""
+    job = link.call(SHOW, prefix=prefix)
+    with closing(_open_project(link, job)) as project:
+        return not _fetch_into(project, link, job, accepts=False, paths=())[-1].is_partial
+
+
+def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
+    """Record that the user needs no results at these paths, now or later."""
+    from econode.folders.outdated import leave_there
+
+    job = link.call(SHOW, prefix=prefix)
+    link.turn_to(job.id)
+    link.connect()  # the node refuses a token's link to another's job
+    with closing(open_known_project(link, job)) as project:
+        project.history.token = get_token(job) if read_token_variable() else ""
+        viewpoint = _find_viewpoint(project)
+        locations = (os.path.normpath(os.path.join(viewpoint, os.fsencode(x))) for x in texts)
+        paths = [(x + b"/").removeprefix(project.prefix).removesuffix(b"/") for x in locations]
+        leave_there(project, paths)
+        names = PathNames(os.fsencode(project.folder), viewpoint).list_each(paths)
+    link.display.print_status(
+        f"results in {names} may stay held, and no longer change an exit code;"
+        " `econode exec --forget` takes that back"
+    )
+    return 0
+
+
+def _conclude(project: Project, link: Link, fetched: Sequence[_Fetched]) -> int:
+    """The exit code of a fetch. A job that has failed by itself still gives 0."""
+    failure = link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
+    if any(each.is_partial or each.was_stopped for each in fetched):
+        return failure
+    for each in reversed(fetched):
+        # A follower may have replaced what the jobs before it had left held.
+        report = replace(each.report, held=Acceptance(project, each.job).list_held())
+        if each.reporter.conclude(0, report):
+            return failure
+    return 0
 
 
 def fetch_all(link: Link) -> int:
@@ -89,7 +143,7 @@ def _fetch_finished(link: Link, job: JobShown) -> int:
         link.display.print_status(_describe_unended(link, job))
         return 0
     with closing(open_known_project(link, job)) as project:
-        return _fetch_into(project, link, job, accepts=False, paths=())
+        return _conclude(project, link, _fetch_into(project, link, job, accepts=False, paths=()))
 
 
 def _describe_unended(link: Link, job: JobShown) -> str:
@@ -98,7 +152,7 @@ def _describe_unended(link: Link, job: JobShown) -> str:
 
 def _fetch_into(
     project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
-) -> int:
+) -> list[_Fetched]:
     """Fetch a job, after the jobs whose files it has started from."""
     from econode.exec.chains.chain import continue_followers  # `exec` never needs it
     from econode.folders.inheriting import list_predecessors
@@ -108,23 +162,25 @@ def _fetch_into(
         for each in list_predecessors(project.history, shorten(job.id))
         if not load_baseline(project.history, each).is_delivered
     ]
+    fetched = []
     for each in (*earlier, job):
         is_last = each is job
         if earlier:
             link.display.print_status(f"job {shorten(each.id)}: {each.name}")
             link.turn_to(each.id)
             link.display.note_other_job()
-        exit_code = _fetch_one(project, link, each, accepts and is_last, paths if is_last else ())
+        chosen = paths if is_last else ()
+        fetched.append(_fetch_one(project, link, each, accepts and is_last, chosen))
         with explain_delivery_errors(shorten(each.id)):
             continue_followers(link, project, shorten(each.id))
-        if exit_code:
+        if fetched[-1].is_partial:
             break
-    return exit_code
+    return fetched
 
 
 def _fetch_one(
     project: Project, link: Link, job: JobShown, accepts: bool, paths: Sequence[str]
-) -> int:
+) -> _Fetched:
     from econode.exec.sweeps.results import SweepFetch
 
     link.turn_to(job.id)
@@ -134,6 +190,7 @@ def _fetch_one(
     acceptance = Acceptance(project, short_id)
     report = Report()
     problems: list[Problem] = []
+    was_stopped = False
     state: Text = "accepted" if accepts else "delivered before"
     with explain_delivery_errors(short_id):
         has_held = bool(acceptance.list_held())
@@ -150,8 +207,9 @@ def _fetch_one(
             state = sweep.run()
             report = sweep.report
             problems = sweep.problems
+            was_stopped = sweep.has_stopped_inputs()
         elif downloads:
-            report, state = _download_changes(link, job, project)
+            report, state, was_stopped = _download_changes(link, job, project)
         if paths:
             versions = _find_versions(project, acceptance, paths)
             for run in versions.values():
@@ -169,9 +227,7 @@ def _fetch_one(
     for problem in problems:
         link.display.note_problem(problem)
         _print_problem(link.display, problem)
-    if problems or has_failed(report):
-        return link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
-    return 0
+    return _Fetched(short_id, reporter, report, bool(problems) or has_failed(report), was_stopped)
 
 
 def undo(link: Link, prefix: str) -> int:
@@ -250,7 +306,8 @@ def _open_project(link: Link, job: JobShown) -> Project:
     return find_project(link, job) or Project(os.getcwd(), token=get_token(job))
 
 
-def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str]:
+def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str, bool]:
+    """The delivery's report, the job's state in words, and whether the command was stopped."""
     from econode.folders.inheriting import load_start, note_left
 
     short_id = shorten(job.id)
@@ -270,12 +327,12 @@ def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Repo
     # The node may learn of the end only later.
     link.display.note_state(outcome.exit_code if outcome else None, is_running=outcome is None)
     if outcome is None:
-        return report, f"{_describe_unended(link, job)}, {cost} so far"
+        return report, f"{_describe_unended(link, job)}, {cost} so far", False
     if outcome.exit_code == 0:
         note_left(project.history, short_id, command.changes)
     note_delivered(project.history, short_id)
     if outcome.exit_code is not None:
-        return report, f"exit code {outcome.exit_code}, {cost}"
+        return report, f"exit code {outcome.exit_code}, {cost}", False
     reason = job.reason or outcome.failure
     link.display.note_problem(Problem("stopped", reason))
-    return report, f"{reason}, {cost}"
+    return report, f"{reason}, {cost}", True

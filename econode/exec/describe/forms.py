@@ -121,9 +121,16 @@ def _read_jobs(value: str | Sequence[str]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(prefixes))
 
 
+def _read_redo_or_keep(text: str) -> str:
+    if text not in ("redo", "keep"):
+        raise ValueError(f"expected redo or keep, got {text!r}")
+    return text
+
+
 SWITCH = Form(bool)
 TEXT = Form(str)
 NAME = Form(str, {"min_length": 1})
+REDO_OR_KEEP = Form(str, read=_read_redo_or_keep, help="Give redo or keep.")
 TEXTS = Form(Sequence[str], read=tuple, suggest=list)
 JOB = Form(str, {"pattern": _JOB_PATTERN, "max_length": 64}, read=_read_jobs)
 JOBS = Form(str | Sequence[str], read=_read_jobs, help="A list names several.")

@@ -278,6 +278,17 @@ class Options:
         mcp=_AGENT_LISTS,
         http=_NEEDS_ATTENDANT,
     )
+    after_edit: str | None = option(
+        None,
+        "With " + flag("--resume") + ": what becomes of the finished inputs if files have changed.",
+        forms.REDO_OR_KEEP,
+        cli="--after-edit",
+        python="after_edit",
+        mcp=_AGENT_LISTS,
+        http=_NEEDS_ATTENDANT,
+        if_omitted="ask, or refuse without a terminal",
+        metavar="redo|keep",
+    )
     shares_inputs: bool = option(
         False,
         "With " + _EACH + ": let every run see all inputs.",
@@ -367,5 +378,6 @@ PREREQUISITES = (
     ("shares_inputs", "shares inputs", "each"),
     ("has_columns", "reads a table of inputs", "each"),
     ("resumes", "skips inputs", "each"),
+    ("after_edit", "decides on finished inputs", "resumes"),
 )
 """A field, what it does, and the field that it therefore needs."""

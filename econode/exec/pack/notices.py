@@ -122,7 +122,7 @@ class Notices:
 
     def _describe_results(self, chained_jobs: Collection[str]) -> Iterator[str]:
         continuation = self._shipment.continuation
-        if paths := continuation.overlay.keys():
+        if paths := continuation.list_held_paths():
             files = paths - {parent for path in paths for parent in list_parents(path)}
             yield f"this run continues from held results: {self._names.summarize(files)}"
         yield from self._describe_missing(continuation.missing)

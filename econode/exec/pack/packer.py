@@ -100,6 +100,10 @@ class Packer:
         early_to = candidates[0] if is_single else None
         scan = partial(self._scan, only_seller, git_view, early_to=early_to)
         shipment, candidates = self._ask(candidates, scan)
+        if self._options.after:
+            from econode.exec.pack.predecessors_files import require_all  # slow to import
+
+            require_all(shipment, self._job.short_id, chained_jobs)
         self._name_other_systems(candidates)
         history = shipment.project.history
         is_first = note_sellers(history, recipients) or self._has_new_seller
@@ -143,6 +147,7 @@ class Packer:
             partial(make_reading_meter, self._display),
             git_view,
             self._early,
+            self._job.short_id if self._options.after else "",
         )
         if self._early is not None:
             self._early.end_scan()
@@ -270,7 +275,7 @@ class Packer:
         return self._may_get_files(cargo.shipment, peer, is_confirmed)
 
     def _may_get_files(self, shipment: Shipment, peer: str, is_confirmed: bool) -> bool:
-        if shipment.baseline.overlay:  # these are the held results of another seller
+        if shipment.continuation.list_held_paths():  # those are another seller's
             return False
         is_known = is_confirmed or peer in read_sellers(shipment.project.history)
         return is_known and shipment.scope.extras <= self._consent.find_scope([peer]).extras

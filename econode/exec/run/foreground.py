@@ -15,7 +15,6 @@ import msgspec
 
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
-from econode.exec.link import Link
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.run.standard_input import forward_input
@@ -46,12 +45,16 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
     note_begun = partial(note_unfetched, purchase.parcel.shipment.project.history, job.short_id)
     tail = bytearray()
 
+    def close_output(stream: int) -> None:
+        if not command.close_output(stream):
+            command.cancel()
+
     def write(stream: int, data: bytes) -> None:
         if not tail:  # it may have results now, even if this process is killed
             note_begun()
         tail.extend(data)
         del tail[:-_OUTPUT_TAIL_BYTES]
-        display.write(stream, data)
+        display.relay(stream, data, close_output)
 
     if order.has_input:
         start_thread(forwarder.forward_input)
@@ -73,9 +76,6 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
             raise
         remedy = f"if it had begun, its files may still come: econode job fetch {job.short_id}"
         raise problem.reword(remedy=remedy) from None
-    except BrokenPipeError:  # by `| head`, the user ends the command
-        _explain_early_end(job.link, "its output was closed, which ends the command")
-        raise
     except OSError as error:
         job.report_abandoned(str(error))
         raise
@@ -86,12 +86,6 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
     display.note_state(outcome.exit_code)
     note_begun()
     return Ending(outcome, bytes(tail), bool(forwarder.interrupts), forwarder.problem)
-
-
-def _explain_early_end(link: Link, reason: str) -> None:
-    with suppress(OSError):  # standard error may be gone, too
-        fetch = f"econode job fetch {shorten(link.job)}"
-        link.display.print_status(f"{reason}; to get its files: {fetch}")
 
 
 class _InputForwarder:
@@ -157,6 +151,8 @@ def _attend_terminal(
         try:
             TerminalSession(stream, link.display).run()
         except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
-            _explain_early_end(link, "that ends the command")
+            with suppress(OSError):  # the terminal may be gone, too
+                fetch = f"econode job fetch {shorten(link.job)}"
+                link.display.print_status(f"that ends the command; to get its files: {fetch}")
             raise
     return outcome.result()

@@ -26,7 +26,7 @@ from econode.formats.commands.messages import (
     Poll,
     Progress,
 )
-from econode.formats.commands.steps import Signal
+from econode.formats.commands.steps import CloseOutput, Signal
 from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
 from econode.pool.remote.line import Ending
 from econode.problem import Problem
@@ -165,12 +165,17 @@ class RemoteCommand:
         self, outcome: Outcome | None, delivery: "Delivery", display: Display | None
     ) -> "Report":
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
+        from econode.folders.judging import RunEnd  # the delivery has imported it
+
+        end = RunEnd.RUNNING
+        if outcome is not None:
+            end = RunEnd.STOPPED if outcome.exit_code is None else RunEnd.EXITED
         changes = self.changes = self.list_changes(outcome)
         if display and outcome and (line := outcome.describe_ended_programs()):
             display.print_status_once(line)
         if outcome is not None:  # first, since repeating a delivery would append its lines again
             self._fetch_leftovers(outcome.leftovers, delivery, display)
-        delivery.deliver(changes, partial(self.download, display))
+        delivery.deliver(changes, partial(self.download, display), end=end)
         if outcome is not None:
             delivery.close()
             self.release()
@@ -205,6 +210,13 @@ class RemoteCommand:
         """Whether a signal has reached the command, or one of its steps."""
         request = Signal(self.run, step, secrets.randbits(60), signal.Signals(number).name)
         return self.seller.with_timeout(timeout_s).ask(request, Done).is_taken
+
+    def close_output(self, stream: int, step: int | None = None) -> bool:
+        """Whether the seller has closed the pipe of an output. Release 0.7.0 refuses."""
+        try:
+            return self.polled_seller.ask(CloseOutput(self.run, step, stream), Done).is_taken
+        except SellerFailed:
+            return False
 
     def release(self) -> None:
         self.seller.link.send(self.seller.peer, messages.encode(Fetched(self.run)))

@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.exec.deliver.reporter import has_failed, make_reporter
-from econode.exec.display import OWN_FAILURE_EXIT_CODE, describe_cost
+from econode.exec.display import describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
+from econode.exec.path_names import PathNames
 from econode.exec.place.placer import Placer
 from econode.exec.place.refusals import explain_no_seller
 from econode.exec.routes import CANCEL, SHOW
@@ -25,6 +26,7 @@ from econode.exec.sweeps.seller_places import Crew
 from econode.exec.sweeps.sweep import Sweep, interrupt_on_termination
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline
+from econode.folders.outdated import OutdatedFiles
 from econode.folders.placing import Report
 from econode.problem import Problem
 from econode.text.quantities import format_count
@@ -101,6 +103,8 @@ class _Attendant:
         self._attendance = crew.attendance
         self._job = self._sweep.job
         self._display = self._job.display
+        self._edited_code: set[bytes] = set()
+        """The code that has changed under the runs in the real folder."""
         listing = list_baseline(self._shipment.baseline)
         self._start = msgspec.structs.replace(crew.packed.describe_start(), listing=listing)
 
@@ -124,9 +128,18 @@ class _Attendant:
             self._stop(attendance.fatal_error)
             raise attendance.fatal_error
         exit_code = self._print_summary()
+        if self._edited_code:
+            raise self._explain_edit()
         if not attendance.failures:
             self._sweep.take_over_followers()
         return exit_code
+
+    def _explain_edit(self) -> Problem:
+        scope = self._shipment.scope
+        names = PathNames(scope.root, scope.working_folder).summarize(self._edited_code)
+        detail = f"the results may be of two versions, since these changed meanwhile: {names}"
+        remedy = "run the sweep again, or keep the results by adding " + flag("--resume")
+        return Problem("file-changed", detail, remedy=remedy + " " + flag("--after-edit", "keep"))
 
     def _note_start(self) -> None:
         self._sweep.begin()
@@ -147,6 +160,9 @@ class _Attendant:
             own = (x for x in records if x.job == self._job.short_id and x.results)
             data = (x for x in self._start.data if x in sent and not present.extends(sent[x]))
             watched = {*data, *(name for record in own for name in record.plan.names)}
+            changed = list_changed(self._start.listing, now) & self._start.listing.keys()
+            self._edited_code = self._crew.packed.list_code(changed)
+            watched |= self._edited_code
             now = now | {x: self._start.listing[x] for x in watched & self._start.listing.keys()}
             written = sorted(list_changed(self._start.listing, now))
             start = msgspec.structs.replace(self._start, listing=now, written=written)
@@ -240,6 +256,7 @@ class _Attendant:
         report = replace(attendance.report, held=held)
         self._display.print_status(f"{line}; {reporter.describe_changes(report)}" + remedy)
         report = reporter.finish(report, may_ask=not self._job.options.is_confirmed)
-        if has_failed(report) and not failures:
-            return OWN_FAILURE_EXIT_CODE
-        return 1 if failures or not all(held.is_bound for held in report.held) else 0
+        files = OutdatedFiles(self._shipment.project, self._shipment.baseline.terms)
+        if failures or (any(map(files.is_needed, report.held)) and not has_failed(report)):
+            return 1
+        return reporter.conclude(0, report)

@@ -72,6 +72,7 @@ class SweepFetch:
         self._id = shorten(job.id)
         self._project = project
         self._history = project.history
+        self._stopped_topic = f"job {self._id} stopped"
         self._notes = update_notes(link, self._history, job.id)
         self._failures: dict[int, str] = {}
         """Why each fetched input has failed; empty for a success."""
@@ -101,6 +102,11 @@ class SweepFetch:
                 note_delivered(self._history, self._id)
         return self._summarize(0 if self._baseline.is_delivered else left)
 
+    def has_stopped_inputs(self) -> bool:
+        """Whether an input has got no exit code of its own, or the job was cancelled."""
+        stopped = self._history.read(self._stopped_topic)
+        return bool(stopped) or self._job.state == "cancelled"
+
     def _note_start(self) -> None:
         if (start := self._notes.start) is not None:
             listing = list_baseline(self._baseline)
@@ -128,7 +134,7 @@ class SweepFetch:
         shown = self._link.call(routes.SWEEP, prefix=self._job.id)
         placed = set(shown.moving).union(*(part.inputs for part in shown.parts))
         for index in set(range(len(self._notes.inputs))) - placed:
-            self._note(index, f"no partner took it: {shown.reason}".removesuffix(": "))
+            self._note_stopped(index, f"no partner took it: {shown.reason}".removesuffix(": "))
         for part in shown.parts:
             try:
                 self._fetch_part(part)
@@ -166,7 +172,7 @@ class SweepFetch:
     ) -> None:
         seller = command.seller
         if outcome.exit_code is None:
-            self._note(index, f"{outcome.failure}, at {seller.name}")
+            self._note_stopped(index, f"{outcome.failure}, at {seller.name}")
             if outcome is not _LOST:  # waiting keeps thousands of requests from piling up
                 seller.ask(messages.Fetched(command.run), Done)
             return
@@ -197,6 +203,10 @@ class SweepFetch:
         self._note(index, failure and f"{failure}, at {seller.name}")
         with self._link.display.lock:
             self.report.add(report)
+
+    def _note_stopped(self, index: int, failure: str) -> None:
+        self._history.put(self._stopped_topic, {b"%d" % index: b""})
+        self._note(index, failure)
 
     def _note(self, index: int, failure: str) -> None:
         note_failure(self._history, self._id, index, failure)

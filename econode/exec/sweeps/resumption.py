@@ -6,8 +6,10 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cache
 
+import msgspec
+
 from econode.exec.describe.options import Options
-from econode.exec.display import shorten
+from econode.exec.display import Display, shorten
 from econode.exec.path_names import PathNames
 from econode.exec.sweeps.notes import OWN_NAMES, load_failures, load_notes
 from econode.exec.sweeps.resume_log import Item, ResumeLog
@@ -17,15 +19,19 @@ from econode.exec.sweeps.run_records import (
     Present,
     RunPlan,
     RunRecord,
+    SweepStart,
     make_record,
 )
 from econode.folders.inheriting import find_successor
 from econode.folders.local_tree import fingerprint
 from econode.folders.placing import Report
 from econode.folders.project import Project
+from econode.problem import Problem
+from econode.project.file_kinds import has_source_suffix
 from econode.text.quantities import format_count
 from econode.text.wording import Text, flag
 
+_SETTINGS_SUFFIXES = (".yaml", ".yml", ".toml", ".cfg", ".ini", ".conf", "config.json")
 Fill = Callable[[Item], tuple[Sequence[str], Mapping[str, str]]]
 """Gives an input's command and variables."""
 
@@ -34,13 +40,18 @@ Fill = Callable[[Item], tuple[Sequence[str], Mapping[str, str]]]
 class Skips:
     """The inputs that need not run again, and what the user must know of the others.
 
-    `stale` are the files for which succeeded inputs run again. The `mixed` ones have changed too,
-    but no input names them. The skipped inputs' results in `held` are not in place.
+    `stale` are the files for which succeeded inputs run again. The `edited` ones have changed too,
+    but no input names them, so the user must decide on the `doubtful` inputs. The `added` ones are
+    new, and no code. The skipped inputs' results in `held` are not in place.
     """
 
     items: set[Item] = field(default_factory=set)
     stale: set[bytes] = field(default_factory=set)
-    mixed: set[bytes] = field(default_factory=set)
+    edited: set[bytes] = field(default_factory=set)
+    doubtful: set[Item] = field(default_factory=set)
+    added: set[bytes] = field(default_factory=set)
+    edited_starts: dict[str, SweepStart] = field(default_factory=dict)
+    """By job, the record of its start as if that had had the edits."""
     held: set[bytes] = field(default_factory=set)
     repeated: int = 0
     unverified: int = 0
@@ -57,11 +68,10 @@ class Skips:
                 if causes
                 else "the command differs, or was not checked"
             )
-        if self.mixed:
-            line = "old and new results are mixed, since these have changed after the skipped"
-            line += f" inputs ran: {names.summarize(self.mixed)}. To run all, leave out "
-            yield line + flag("--resume")
-        if self.held:
+        if self.added and self.items:
+            line = f"the skipped inputs ran without these new files: {names.summarize(self.added)}"
+            yield line + ". To run all, leave out " + flag("--resume")
+        if self.held and self.items:
             yield f"results of skipped inputs are still held: {names.summarize(self.held)}"
         if self.unverified:
             count = format_count(self.unverified, "skipped input")
@@ -112,8 +122,50 @@ def find_skips(
             own = (path for item in items for path in planner.list_names(*fill(item)))
             source = [os.path.abspath(name_source(options))] if name_source(options) else []
             explained = map(start.scope.to_relative, (*own, *source))
-            skips.mixed |= audit.changed - audit.list_changed_in(explained)
+            of_others = (name for record in records.values() for name in record.plan.names)
+            changed = audit.changed - audit.list_changed_in((*explained, *of_others))
+            # A new file of data is mostly a log, a plot, or what a failed input has lacked.
+            edited = {x for x in changed if x in start.listing or _may_steer(x)}
+            skips.added |= changed - edited
+            if edited:
+                skips.edited |= edited
+                skips.doubtful.update(kept)
+                listing = start.listing | {x: present.listing.get(x, b"") for x in edited}
+                listing = {path: version for path, version in listing.items() if version}
+                skips.edited_starts[job] = msgspec.structs.replace(start, listing=listing)
     return skips
+
+
+def _may_steer(path: bytes) -> bool:
+    """Whether a file's name is that of code or settings."""
+    name = os.fsdecode(path)
+    return has_source_suffix(name) or name.endswith(_SETTINGS_SUFFIXES)
+
+
+def settle_edits(skips: Skips, log: ResumeLog, options: Options, display: Display) -> None:
+    """Let the user redo or keep the inputs that ran before an edit. Raises Problem."""
+    if not skips.doubtful:
+        return
+    names = PathNames(skips.root, os.getcwdb()).summarize(skips.edited)
+    count = format_count(len(skips.doubtful), "input")
+    detail = f"{count} had finished before these files changed: {names}"
+    choice = options.after_edit
+    if choice is None and display.can_ask():
+        display.print_status(detail)
+        answer = display.ask("Redo them, or keep their results beside the new ones? [redo/keep]")
+        choice = next((x for x in ("redo", "keep") if answer and x.startswith(answer)), None)
+    if choice is None:
+        remedy = flag("--after-edit", "redo") + " runs them again, and "
+        remedy += flag("--after-edit", "keep") + " keeps their results beside the new ones"
+        raise Problem("invalid-request", detail, where=flag("--resume"), remedy=remedy)
+    if choice == "keep":  # so that these edits are not asked about again
+        for job, start in skips.edited_starts.items():
+            log.note_start(job, start)
+        display.print_status(f"old and new results are mixed: {detail}")
+    else:
+        skips.items -= skips.doubtful
+        skips.repeated += len(skips.doubtful)
+        skips.stale |= skips.edited
 
 
 def name_source(options: Options) -> bytes:

@@ -116,6 +116,8 @@ class Planner:
         files = [x for x in paths if os.path.isfile(x) or not os.path.lexists(x)]
         code = [x for x in files if has_source_suffix(os.fsdecode(x)) or os.access(x, os.X_OK)]
         self._data = sorted(set(files) - set(code))
+        self._languages = {os.path.splitext(x)[1] for x in code} - {b""}
+        self._code = {scope.to_relative(x) for x in code if is_within(x, scope.root)}
         self._reads_number = any(_NUMBER_VARIABLE.encode() in _read_head(path) for path in code)
 
     def _locate(self, word: str) -> bytes:
@@ -127,6 +129,10 @@ class Planner:
     def list_data(self) -> list[bytes]:
         """The project's files that the command names for all inputs, apart from its code."""
         return [self._scope.to_relative(x) for x in self._data if is_within(x, self._scope.root)]
+
+    def is_code(self, path: bytes) -> bool:
+        """Whether the command names a project's file as code, or names others of its language."""
+        return path in self._code or os.path.splitext(path)[1] in self._languages
 
     def identify(self, argv: Sequence[str], variables: Mapping[str, str]) -> bytes:
         """The digest of a filled command. An input's number counts only if the command uses it."""

@@ -26,12 +26,19 @@ from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.sweeps.division import Division, find_path
 from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
-from econode.exec.sweeps.resumption import Earlier, find_skips, list_earlier, name_source
+from econode.exec.sweeps.resumption import (
+    Earlier,
+    find_skips,
+    list_earlier,
+    name_source,
+    settle_edits,
+)
 from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
 from econode.folders.baseline import NO_RUNS, Baseline
 from econode.folders.history import EMPTY_TOPIC
 from econode.folders.inheriting import list_followers
 from econode.folders.project import Project
+from econode.folders.scope import is_within
 from econode.formats.commands.manifest import Entry
 from econode.formats.commands.messages import Done
 from econode.formats.commands.queue_messages import Add
@@ -114,6 +121,7 @@ class Sweep:
         skips = find_skips(
             self.resume_log, job.options, self.items, self.fill_command, job.open_project
         )
+        settle_edits(skips, self.resume_log, job.options, job.display)
         for remark in skips.describe(os.getcwdb()):
             job.display.print_status(remark)
         return [item for item in self.items if item not in skips.items]
@@ -255,6 +263,14 @@ class PackedSweep:
 
     def plan_run(self, item: Item) -> RunPlan:
         return self._planner.plan(*self.sweep.fill_command(item), self.cargo.shipment.entries)
+
+    def list_code(self, paths: Collection[bytes]) -> set[bytes]:
+        """Those of the paths that may be the command's code, and are no input's own."""
+        code = set(filter(self._planner.is_code, paths))
+        if not code:
+            return code
+        names = [name for item in self.sweep.pending for name in self.plan_run(item).names]
+        return {path for path in code if not is_within(path, *names)}
 
     def describe_start(self) -> SweepStart:
         """Without its listing."""

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from econode.exec import transfer
 from econode.exec.deliver.earlier_command import explain_end
-from econode.exec.deliver.reporter import Reporter, choose_exit_code
+from econode.exec.deliver.reporter import Reporter
 from econode.exec.display import Display, shorten
 from econode.exec.link import Seller, SellerFailed
 from econode.exec.path_names import PathNames
@@ -71,15 +71,23 @@ class Step:
         self._known: bytes | None = None
         self._bundles: list[bytes] = []
         self._is_over = threading.Event()
+        self._has_exit_code = False
 
     def send_signal(self, number: int, timeout_s: float) -> bool:
         """Whether the signal has reached the step. It does not before the start."""
+        if number == signal.SIGKILL and self._files is not None and not self._has_exit_code:
+            self._files.note_killed(self._number)
         return self._command.send_signal(number, timeout_s, self._number)
 
+    def _close_output(self, stream: int) -> None:
+        if not self._command.close_output(stream, self._number):
+            self.send_signal(signal.SIGKILL, _SIGNAL_SECONDS)
+
     def run(self, options: StepOptions, on_start: Callable[[], None]) -> int:
-        """Returns the step's exit code, or 125 if it has succeeded and a result is lost."""
+        """Returns the step's exit code, or 125 if it has succeeded and a result is not in place."""
+        write = partial(self._display.relay, on_closed=self._close_output)
         try:
-            progress = self._attend(options, on_start, self._display.write)
+            progress = self._attend(options, on_start, write)
         except WorkspaceEnded as ended:
             problem = explain_end(self._seller.link, self._job, ended.detail)
             raise ended.reword(detail=problem.detail) from None
@@ -90,10 +98,11 @@ class Step:
         if progress.failure:
             raise explain_end(self._seller.link, self._job, self._quote(progress.failure))
         assert progress.exit_code is not None
+        self._has_exit_code = True
         self._display.note_state(progress.exit_code)
-        if self._files is not None:
-            self._finish(self._files, progress)
-        return choose_exit_code(progress.exit_code, self._report)
+        if self._files is None:
+            return progress.exit_code
+        return self._finish(self._files, progress, progress.exit_code)
 
     def _attend(
         self, options: StepOptions, on_start: Callable[[], None], write: Write
@@ -136,6 +145,8 @@ class Step:
         if self._files is None:
             return self._ask_until_started(request)
         with self._files.lock():
+            if self._files.list_killed():  # else this step's files would count as theirs
+                self._deliver(self._files, self._collect())
             for _ in range(_ATTEMPTS_MAX - 1):
                 with suppress(FileChanged):
                     if progress := self._start_with_edits(self._files, request, is_last=False):
@@ -231,27 +242,38 @@ class Step:
             poll = PollStep(self._command.run, step, offset, self._known)
             progress = self._seller.ask(poll, StepProgress)
 
-    def _finish(self, files: WorkspaceFiles, progress: StepProgress) -> None:
+    def _collect(self) -> StepProgress:
+        return StepProgress(True, changes=self._command.find_changes(None))
+
+    def _finish(self, files: WorkspaceFiles, progress: StepProgress, exit_code: int) -> int:
         with files.lock():
+            if exit_code != 128 + signal.SIGKILL:  # a kill has come too late, if at all
+                files.forget_killed([self._number])
             # Another step has come between, or the seller could not collect the changes.
             if files.read_position()[0] != self._turn or progress.changes is None:
-                progress = StepProgress(True, changes=self._command.find_changes(None))
+                progress = self._collect()
             self._deliver(files, progress)
         self._display.note_folder(files.project.folder)
+        reporter = Reporter(self._display, files.project, self._job, files.find_working_folder())
         if self._report != Report():
-            reporter = Reporter(
-                self._display, files.project, self._job, files.find_working_folder()
-            )
             self._display.print_status(reporter.describe_changes(self._report))
             reporter.finish(self._report, may_ask=False)
         self._display.note_delivery([], [], {os.fsdecode(x): "commits" for x in self._bundles}, {})
+        # What the workspace has only started from counts at its end, and not at every step.
+        own = [held for held in self._report.held if held.run == self._job]
+        return reporter.conclude(exit_code, dataclasses.replace(self._report, held=own))
 
     def _deliver(self, files: WorkspaceFiles, progress: StepProgress) -> None:
-        recipe = progress.changes
-        if recipe is None or recipe == files.read_position()[1]:
+        if (recipe := progress.changes) is None:
             return
+        killed = files.list_killed()
+        if recipe != files.read_position()[1]:
+            self._download(files, recipe, progress.chunks)
+        files.forget_killed(killed)
+
+    def _download(self, files: WorkspaceFiles, recipe: bytes, chunks: Sequence[bytes]) -> None:
         seller = self._seller
-        enclosed = {manifest.make_key(chunk): chunk for chunk in progress.chunks}
+        enclosed = {manifest.make_key(chunk): chunk for chunk in chunks}
         changes = transfer.download_manifest(seller, recipe, enclosed)
         bundler = Bundler(files, self._job, self._run_unseen, self._display)
         self._bundles += bundler.bring_commits(changes)

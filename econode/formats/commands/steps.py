@@ -88,6 +88,17 @@ class Signal(msgspec.Struct, frozen=True, tag="signal"):
     name: Annotated[str, msgspec.Meta(pattern=r"\ASIG[A-Z0-9]{1,10}\Z")]
 
 
+class CloseOutput(msgspec.Struct, frozen=True, tag="close-output"):
+    """Closes the pipe of a step's output, or else of the command's, since its reader has gone.
+
+    The next write to it then fails, as it does behind `| head`.
+    """
+
+    run: RunId
+    step: _Number | None
+    stream: Annotated[int, msgspec.Meta(ge=1, le=2)]
+
+
 class StepProgress(msgspec.Struct, frozen=True, tag="step-progress"):
     """Unless the step `has_started`, it has `conflicts`, or the request must be sent again.
 
@@ -114,4 +125,4 @@ class StepProgress(msgspec.Struct, frozen=True, tag="step-progress"):
     failure: _Text = ""
 
 
-StepRequest = StartStep | PollStep | FeedStep | Signal
+StepRequest = StartStep | PollStep | FeedStep | Signal | CloseOutput

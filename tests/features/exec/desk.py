@@ -128,6 +128,7 @@ class Desk:
         command = None if order.each else SimpleNamespace(seller=seller)
         job = self.jobs[self.job] = Job(self.job, seller, command, commands=[(order.argv, {})])
         given = {"each": order.each, "has_columns": order.has_columns, "resumes": order.resumes}
+        given["after_edit"] = order.after_edit if order.resumes else None
         opened = SimpleNamespace(
             options=Options(argv=order.argv, is_detached=True, after=after, **given),
             consent=Consent(bytes(self.folder), []),

@@ -1,10 +1,13 @@
 """Applies one seeded series of runs and edits to two copies of a project, and compares them.
 
 The `control` copy runs everything at home. The other runs through a `way`, which has a `folder`,
-`is_trusted`, and these methods: `run(script)`, `run_as_token(script)`, `start(script)`,
-`finish(job)`, `accept(paths)` and `each(script, inputs)`. The runs and `finish` return the output
-and Econode's lines; the last two only the lines. After each step:
+`is_trusted`, the `exit_code` of its last call, and these methods: `run(script)`,
+`run_as_token(script)`, `start(script)`, `finish(job)`, `accept(paths)` and `each(script, inputs)`.
+The runs and `finish` return the output and Econode's lines; the last two only the lines. A way may
+have further methods, which `list_accidents` names. After each step:
 
+- if the exit code is 0, a next step finds what it finds in the control, or finds nothing; if it
+  is not, something differs;
 - a run has seen exactly what the control's run saw, also if results were held, or it has named
   each file that it lacks;
 - the copies are equal, or Econode has named each difference;
@@ -19,6 +22,7 @@ import shutil
 import sqlite3
 import sys
 from contextlib import closing
+from fnmatch import fnmatchcase
 from pathlib import PurePath
 
 from tests.features.exec.trips import read_tree, shell
@@ -27,6 +31,7 @@ PROJECT = """
 mkdir data out grid.zarr; echo code | tee train.py out/plot.py; echo 1 > data/a.csv
 echo head > table.csv; echo 1 | tee grid.zarr/.zarray grid.zarr/0; echo 0 > out/last.pt
 ln -s data/a.csv input.csv; echo 1 > Case.csv; touch .project-root
+mkdir build; echo 1 > build/CMakeCache.txt; printf '\\177ELF0' > build/app
 git init -q . 2>/dev/null; git add train.py .project-root
 """
 LOOK = """
@@ -55,7 +60,13 @@ ACTIONS = (
     "if [ -d it ]; then rm -r it; echo @ > it; else rm -f it; mkdir it; : > it/a; fi",
     "echo @ >> out/plot.py; for n in 1 2 3 4 5 6 7 8 9; do echo @ > out/epoch$n.pt; done",
     INSERT,
+    "printf '\\177ELF@' > build/app; echo @ > build/.ninja_log",
+    "mkdir -p .toolcache; echo @ >> .toolcache/index",
+    "echo @ > model@.pkl",
 )
+SERIES = ("out/*.pt", "runs/*/model.pkl", "model*.pkl")
+"""A next step may take the newest file that matches one of these."""
+TOOLS_OWN = (".toolcache", "build/.ninja_log")
 SOURCES = ("train.py", "out/plot.py")
 STORES = ("grid.zarr/", "runs.db")
 
@@ -91,9 +102,22 @@ class Oracle:
         self.concurrent_steps = (self.edit_during_run, self.two_jobs, self.open_database, self.each)
         self.steps = (self.edit, self.detach, self.take_advice, self.run_at_home, self.twins)
         self.steps += (self.agent, self.withheld)
+        self.accidents = self.list_accidents()
+
+    def list_accidents(self):
+        """The steps that need a further method of the way."""
+        needs = {
+            "stop": self.stopped,
+            "peek": self.fetch_while_running,
+            "restart": self.restarted,
+            "run_into_head": self.closed_pipe,
+            "pass_weeks": self.fetch_after_weeks,
+            "run_with": self.variable,
+        }
+        return tuple(step for method, step in needs.items() if hasattr(self.way, method))
 
     def play(self, count):
-        steps = [*[self.run] * 7, *self.steps, *self.concurrent_steps]
+        steps = [*[self.run] * 7, *self.steps, *self.concurrent_steps, *self.accidents]
         for step in self.chance.choices(steps, k=count):
             self.perform(step)
         self.settle()
@@ -134,6 +158,7 @@ class Oracle:
             for path in list_differences(start, before):
                 is_file = isinstance(before.get(path), tuple)
                 assert not is_file or now.get(path) == before[path], f"lost update of {path}"
+        self.check_exit_code(now, result, differences, may_differ=start is not None)
         # The line about what was written must not count as naming a difference.
         warnings = text[re.search("held in|out of date|note:|not delivered|$", text).start() :]
         unnamed = [path for path in differences if not is_named(path, warnings)]
@@ -144,6 +169,23 @@ class Oracle:
             )
             assert present in (old, new), f"mixed store {store}"
         self.check_users_files(before)
+
+    def check_exit_code(self, now, result, differences, may_differ):
+        if self.way.exit_code:
+            assert differences or may_differ, f"needless exit code {self.way.exit_code}"
+            assert re.search("--accept|Copy what|Close what", self.text), "no way to accept"
+            return
+        old = [x for x in differences if now.get(x) and not x.startswith(TOOLS_OWN)]
+        assert not old, f"old file after exit code 0: {old}"
+        for pattern in SERIES:
+            found, made = ({x for x in tree if fnmatchcase(x, pattern)} for tree in (now, result))
+            lacking = (made - found) & differences
+            assert not (found and lacking), f"old series after exit code 0: {pattern}"
+
+    def check_nothing_replaced(self, before):
+        now = read_tree(self.way.folder)
+        replaced = [path for path in before if now.get(path, "gone") != before[path]]
+        assert not replaced, f"an unfinished run has replaced {replaced}"
 
     def check_users_files(self, before):
         now = read_tree(self.way.folder)
@@ -186,6 +228,7 @@ class Oracle:
         # Hidden state that no run has delivered would need the user's consent.
         has_state = (self.control / ".state").exists()
         actions = [action for action in ACTIONS if has_state or ".state" not in action]
+        actions = [action for action in actions if not any(x in action for x in TOOLS_OWN)]
         self.in_both(self.fill(self.chance.choice(actions)))
 
     def take_advice(self):
@@ -224,6 +267,73 @@ class Oracle:
             assert is_named(test.name, text), "unnamed withheld file"
         test.unlink()
 
+    def stopped(self):
+        """Econode ends a command. Its files replace nothing, and the next run continues."""
+        self.settle()
+        before = read_tree(self.way.folder)
+        script = self.draw() + self.fill("echo half@ > table.csv")
+        text = self.way.stop(script)
+        assert self.way.exit_code, "exit code 0 after a stop"
+        assert read_tree(self.way.folder) == before, f"an unfinished run has delivered: {text}"
+        shell(self.control, script)
+        output, text = self.way.run(LOOK)
+        assert output == shell(self.control, LOOK), f"other start: {text}"
+        self.check_nothing_replaced({"table.csv": before["table.csv"]})
+        assert self.way.exit_code, "old file after exit code 0: table.csv"
+        self.keep_own_versions()
+
+    def fetch_while_running(self, go_on=None):
+        self.settle()
+        before = read_tree(self.way.folder)
+        first = self.fill("echo half@ > table.csv; echo @ > so-far@.log")
+        second = self.draw() + self.fill("echo whole@ >> table.csv")
+        job = self.way.peek(first, second)
+        assert self.way.exit_code, "old file after exit code 0: table.csv"
+        self.check_nothing_replaced(before)
+        assert any(name.startswith("so-far") for name in read_tree(self.way.folder).keys() - before)
+        shell(self.control, go_on(job, second) if go_on else first + second)
+        before = read_tree(self.way.folder)
+        self.check_delivery(before, self.way.finish(job)[1], self.control)
+
+    def restarted(self):
+        """The seller restarts, and the run takes another course. Nothing of the first one stays."""
+
+        def restart(job, script):
+            self.way.restart(job)
+            return script
+
+        self.fetch_while_running(restart)
+
+    def closed_pipe(self):
+        """As at home, the writer ends, and its shell goes on."""
+        script = self.draw() + "yes || true\n" + self.draw()
+        before = read_tree(self.way.folder)
+        text = self.way.run_into_head(script)
+        shell(self.control, f"({script}) | head -n 1")
+        self.check_delivery(before, text, self.control)
+
+    def fetch_after_weeks(self):
+        def run(script):
+            job = self.way.start(script)
+            self.way.pass_weeks(job, 3)
+            return self.way.finish(job)
+
+        self.run(run)
+
+    def variable(self):
+        """A run has a variable that is set at home, or it is refused."""
+        self.settle()
+        script = self.fill('echo "${SCALE@:-1}" >> table.csv')
+        name = f"SCALE{self.number}"
+        before = read_tree(self.way.folder)
+        text = self.way.run_with(script, name, "1000", is_sent=False)
+        assert self.way.exit_code, "dropped variable"
+        assert name in text
+        assert read_tree(self.way.folder) == before
+        text = self.way.run_with(script, name, "1000", is_sent=True)
+        shell(self.control, f"{name}=1000; {script}")
+        self.check_delivery(before, text, self.control)
+
     def begin(self, script, name):
         made = self.copy(self.control.with_name(name))
         start = read_tree(made)
@@ -237,7 +347,8 @@ class Oracle:
     def edit_during_run(self):
         self.settle()
         job = self.begin(self.draw() + "cp train.py built.log", "first")
-        edit = self.chance.choice([action for action in ACTIONS if ".state" not in action])
+        hidden = (".state", *TOOLS_OWN)
+        edit = self.chance.choice([x for x in ACTIONS if not any(name in x for name in hidden)])
         shell(self.way.folder, self.fill(edit) + self.fill("echo @ >> train.py"))
         self.end(*job)
         built, source = (self.way.folder / name for name in ("built.log", "train.py"))
@@ -262,6 +373,7 @@ class Oracle:
         with closing(sqlite3.connect(path)) as db:
             assert db.execute("select * from t").fetchall() == rows, "damaged database"
         assert is_named("runs.db", text.splitlines()[-1])
+        assert self.way.exit_code
         self.keep_own_versions()
 
     def each(self):

@@ -8,7 +8,7 @@ goes through a `way`, which has a `folder` and these methods:
 - `read_state(job)` is "done", "failed", "paused" or "waiting";
 - `fetch(job)` and `undo(job)`.
 
-After each step the copies are equal, but for results of older code, which Econode must have named.
+A resumed sweep is told to redo its inputs after an edit. After each step the copies are equal.
 """
 
 import csv
@@ -54,6 +54,7 @@ class Order:
     resumes: bool = False
     may_attend: bool = False
     """Whether the way may run it in the foreground, since no other job waits meanwhile."""
+    after_edit: str | None = "redo"
 
     @property
     def has_columns(self):
@@ -87,13 +88,6 @@ def list_commands(folder, order):
     else:
         inputs = (folder / order.each).read_text().split()
     return [[word.format(text) for word in order.argv] for text in inputs]
-
-
-def forget_code(tree):
-    return {
-        name: re.sub(rb"code\d+", b"", x[0]) if isinstance(x, tuple) else x
-        for name, x in tree.items()
-    }
 
 
 class PipelineOracle:
@@ -155,9 +149,6 @@ class PipelineOracle:
 
     def compare(self):
         there, here = read_tree(self.way.folder), read_tree(self.control)
-        if "old and new results are mixed" in self.text:
-            there, here = forget_code(there), forget_code(here)
-            self.copy()
         assert not list_differences(there, here), "unnamed difference"
         assert not (self.way.folder / "econode-results").exists(), "held results"
         self.text = ""

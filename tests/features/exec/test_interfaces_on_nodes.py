@@ -65,6 +65,7 @@ class ThroughPython:
                 raise
             done = failure
         self.job = done.summary.job
+        self.exit_code = getattr(done, "returncode", 125)
         return done.stdout, "\n".join(done.summary.notes)
 
     def start(self, script):
@@ -73,12 +74,15 @@ class ThroughPython:
 
     def finish(self, job):
         with commands.attach(job, stdout=PIPE, text=True) as command:
-            return command.stdout.read(), "\n".join(command.summary.notes)
+            output, self.exit_code = command.stdout.read(), command.wait()
+            return output, "\n".join(command.summary.notes)
 
     def accept(self, paths):
+        self.exit_code = 0
         try:
             return "\n".join(commands.fetch(self.job, accept=paths).notes)
         except econode.CommandFailed as failure:  # a folder's own source stays held
+            self.exit_code = 125
             return "\n".join(failure.summary.notes)
 
 

@@ -540,10 +540,42 @@ class OnNodes:
         self.user, self.folder, self.is_trusted = user, user.folder, is_trusted
 
     def type(self, *words, given=b""):
-        out, errors = self.user.start(*words).communicate(given, 120)
+        return self.read(self.user.start(*words), given)
+
+    def read(self, process, given=b""):
+        out, errors = process.communicate(given, 120)
+        self.exit_code = process.returncode
         if match := re.search(rb"job (\w{12}) (runs|will)", errors):
             self.job = match[1].decode()
-        return out.decode(), errors.decode()
+        return (out or b"").decode(), errors.decode()
+
+    def stop(self, script):
+        job = self.start_waiting(script)
+        self.type("job", "cancel", job)
+        self.type("job", "wait", job)
+        return self.type("job", "fetch", job)[1]
+
+    def start_waiting(self, first, second=""):
+        job = self.start(f"{first}echo begun; until [ -e /tmp/gate ]; do sleep .1; done\n{second}")
+        wait_until(lambda: "begun" in self.type("job", "logs", job)[0], "the first part", 60)
+        return job
+
+    def peek(self, first, second):
+        job = self.start_waiting(first, "rm /tmp/gate\n" + second)
+        self.type("job", "fetch", job)
+        self.user.type("job", "shell", job, "--", "touch", "/tmp/gate")
+        return job
+
+    def run_into_head(self, script):
+        process = self.user.start("exec", "-y", "--cores", "1", "sh", "-c", script)
+        assert process.stdout.readline() == b"y\n"
+        process.stdout.close()
+        process.stdout = None
+        return self.read(process)[1]
+
+    def run_with(self, script, name, value, is_sent):
+        self.user.variables[name] = value
+        return self.run(script, *["--env", name] * is_sent)[1]
 
     def run(self, script, *options, **more):
         return self.type("exec", "-y", "--cores", "1", *options, "sh", "-c", script, **more)
@@ -575,7 +607,7 @@ class OnNodes:
 
 def test_each_kind_of_step_ends_as_at_home(user):
     oracle = Oracle(OnNodes(user, False), user.lab.folder / "cache/replaced", 1)
-    for step in (oracle.run, *oracle.steps, *oracle.concurrent_steps):
+    for step in (oracle.run, *oracle.steps, *oracle.concurrent_steps, *oracle.accidents):
         oracle.perform(step)
 
 

@@ -1,18 +1,23 @@
 """Series of runs end as they do at home. test_on_nodes.py plays the same steps on real nodes."""
 
 import os
+import time
 from dataclasses import replace
+from types import SimpleNamespace
 
 import pytest
 
+from econode.folders import history
 from econode.folders.accepting import Acceptance
 from econode.folders.continuing import Continuation
+from econode.folders.judging import RunEnd
 from econode.folders.local_tree import LocalTree
 from econode.folders.placing import Report
 from tests.features.exec.oracle import SOURCES, Oracle
 from tests.features.exec.trips import Trip
 
 STEPS = 14
+SEEDS = int(os.environ.get("ECONODE_ORACLE_SEEDS", "300"))
 QUICK = {*range(18), 45, 66}
 """The last two seeds hold more files than a message names."""
 
@@ -21,6 +26,7 @@ class WithoutNodes:
     def __init__(self, top, partner):
         self.trip = Trip(top)
         self.folder = self.trip.home
+        self.shift_s = 0
         self.is_trusted = partner == "trusted"
         self.trip.screen.answer = "y" if partner == "approved" else None
 
@@ -35,10 +41,37 @@ class WithoutNodes:
         self.trip.send()
         return self.trip.job, script
 
+    def conclude(self, report):
+        report = self.trip.tell(report)
+        self.exit_code = self.trip.reporter.conclude(0, report)
+        return self.read()
+
+    def fetch(self, script, end):
+        changes = self.trip.collect(script, is_over=end is not RunEnd.RUNNING)
+        return self.conclude(self.trip.deliver(changes, self.is_trusted, end))
+
     def finish(self, job):
         self.trip.job, script = job
-        self.trip.fetch(script, is_trusted=self.is_trusted)
-        return self.trip.output, self.read()
+        text = self.fetch(script, RunEnd.EXITED)
+        return self.trip.output, text
+
+    def stop(self, script):
+        self.trip.send()
+        return self.fetch(script, RunEnd.STOPPED)
+
+    def peek(self, first, second):
+        self.trip.send()
+        self.fetch(first, RunEnd.RUNNING)
+        return self.trip.job, second
+
+    def restart(self, job):
+        job[0].checkout = self.trip.check_out(job[0].shipment)
+
+    def pass_weeks(self, _, weeks):
+        """The project's records and backups expire when it is next opened."""
+        self.shift_s += weeks * 7 * 86_400
+        self.trip.project = None
+        self.trip.open_project(bytes(self.folder))
 
     def run(self, script):
         return self.finish(self.start(script))
@@ -57,12 +90,10 @@ class WithoutNodes:
         for text in inputs:
             trip.job = replace(trip.job, part=text, checkout=trip.check_out(trip.job.shipment))
             report.add(trip.deliver(trip.collect(script.replace("{}", text)), self.is_trusted))
-        trip.tell(report)
-        return self.read()
+        return self.conclude(report)
 
     def accept(self, paths):
-        self.trip.tell(self.trip.accept(*paths))
-        return self.read()
+        return self.conclude(self.trip.accept(*paths))
 
 
 def locate_ignoring_case(tree, path):
@@ -79,11 +110,12 @@ def play(tmp_path, monkeypatch, seed):
         if seed % 2:
             patch.setattr(LocalTree, "locate", locate_ignoring_case)
         way = WithoutNodes(tmp_path, ("ordinary", "trusted", "approved")[seed % 3])
+        patch.setattr(history, "time", SimpleNamespace(time=lambda: time.time() + way.shift_s))
         Oracle(way, tmp_path / "cache/replaced", seed).play(STEPS)
 
 
 @pytest.mark.parametrize(
-    "seed", [x if x in QUICK else pytest.param(x, marks=pytest.mark.full) for x in range(300)]
+    "seed", [x if x in QUICK else pytest.param(x, marks=pytest.mark.full) for x in range(SEEDS)]
 )
 def test_a_series_ends_as_at_home(tmp_path, monkeypatch, seed):
     play(tmp_path, monkeypatch, seed)
@@ -111,6 +143,21 @@ FAULTS = {
         "econode.folders.scanning._UNASKED",
         (),
         "unnamed withheld file",
+    ),
+    "a held result exits with 0": (
+        "econode.folders.outdated.OutdatedFiles.list_inside",
+        lambda *_: set(),
+        "exit code 0",
+    ),
+    "older checkpoints do not count": (
+        "econode.folders.outdated._list_kinds",
+        lambda _: (),
+        "old series after exit code 0",
+    ),
+    "half a file arrives": (
+        "econode.folders.judging._hold_unfinished",
+        lambda _: None,
+        "after a stop|unfinished run|table.csv",
     ),
     "the advice replaces code": (
         "econode.folders.accepting.Acceptance.accept_paths",

@@ -8,7 +8,7 @@ import pytest
 from econode.commands import CompletedCommand, complete
 from econode.errors import CommandFailed
 from econode.exec.checks.comparison import Comparer
-from econode.exec.deliver.reporter import choose_exit_code, has_failed
+from econode.exec.deliver.reporter import has_failed
 from econode.exec.display import Display
 from econode.exec.path_names import PathNames
 from econode.exec.session import perform
@@ -117,7 +117,8 @@ def test_no_summary_of_paths_grows_with_their_number():
 
 @pytest.mark.parametrize(("own", "expected"), [(0, 125), (3, 3)])
 def test_a_refused_result_does_not_hide_the_commands_failure(tmp_path, own, expected):
-    assert choose_exit_code(own, Trip(tmp_path).run("ln -s /etc out")) == expected
+    report = (trip := Trip(tmp_path)).run("ln -s /etc out")
+    assert trip.reporter.conclude(own, report) == expected
 
 
 @pytest.mark.parametrize(("own", "expected"), [(None, 125), (0, 125), (3, 3)])

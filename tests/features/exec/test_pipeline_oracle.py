@@ -59,9 +59,9 @@ FAULTS = {
         read_the_old_table,
         "unnamed difference",
     ),
-    "old code is not named": (
-        "econode.exec.sweeps.resumption.Skips.describe",
-        lambda *_: [],
+    "the results of old code stay": (
+        "econode.exec.sweeps.sweep.settle_edits",
+        lambda *_: None,
         "unnamed difference",
     ),
 }

@@ -60,6 +60,7 @@ class OnNodes:
         words = ["exec", "-y", "--json", *(word for job in after for word in ("--after", job))]
         words += ["--each", order.each] if order.each else ["--cores", "1"]
         words += ["--columns"] * order.has_columns + ["--resume"] * order.resumes
+        words += ["--after-edit", order.after_edit] * order.resumes
         if not order.may_attend:
             words.append("--detach")
             self.block()

@@ -42,6 +42,31 @@ def test_an_input_runs_again_if_its_links_target_was_corrected(desk):
     assert (desk.folder / "out.csv").read_text() == "2"
 
 
+@pytest.mark.parametrize("edit", ["echo 'echo new >$1.csv' >fit.sh", "echo 1 >helper.py"])
+@pytest.mark.parametrize(("answer", "runs"), [("r", 2), ("keep", 0)])
+def test_after_an_edit_the_user_decides_on_the_finished_inputs(desk, edit, answer, runs):
+    order = Order(("sh", "fit.sh", "{}"), "list", resumes=True, after_edit=None)
+    shell(desk.folder, "echo 'echo old >$1.csv' >fit.sh")
+    run(desk, order)
+    shell(desk.folder, edit)
+    for desk.display.answer in (None, ""):
+        with pytest.raises(Problem, match="2 inputs had finished before") as refused:
+            run(desk, order)
+        assert "--after-edit redo" in refused.value.remedy
+    desk.display.answer = answer
+    run(desk, order)
+    assert len(desk.jobs[desk.job].results) == runs
+    desk.display.answer = None
+    assert "all inputs have succeeded before" in run(desk, order), "the answer is kept"
+
+
+def test_a_new_log_asks_nothing(desk):
+    order = Order(("touch", "{}.csv"), "list", resumes=True, after_edit=None)
+    run(desk, order)
+    shell(desk.folder, "echo 1 >sweep.log")
+    assert "ran without these new files: sweep.log" in run(desk, order)
+
+
 def test_a_file_that_the_job_before_has_made_counts_as_data(desk):
     order = Order(("sh", "-c", "cat model.csv {} >{/.}.csv"), "raw/*.txt")
     run(desk, order, desk.submit(script("echo old >model.csv"), (), None)[0])

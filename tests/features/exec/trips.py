@@ -20,7 +20,7 @@ from econode.folders.accepting import Acceptance
 from econode.folders.baseline import GitView, load_baseline
 from econode.folders.consent import Consent, note_sellers
 from econode.folders.delivery import Delivery
-from econode.folders.judging import Run
+from econode.folders.judging import Run, RunEnd
 from econode.folders.project import Project
 from econode.folders.scope import ExtraKind
 from econode.folders.shipment import Shipment, pack
@@ -177,7 +177,7 @@ class Trip:
             self.idle.append(self.job.checkout)
         return self.store.read_manifest(recipe)
 
-    def deliver(self, changes, is_trusted=False):
+    def deliver(self, changes, is_trusted=False, end=RunEnd.EXITED):
         def download(keys):
             self.asked += keys
             return iter(self.store.get(keys))
@@ -187,14 +187,22 @@ class Trip:
             job.shipment.baseline if job.part else load_baseline(self.project.history, job.id)
         )
         delivery = Delivery(self.project, Run(job.id, job.seller, is_trusted, baseline, job.part))
-        delivery.deliver(changes, download)
+        delivery.deliver(changes, download, end=end)
         return delivery.report
 
     def tell(self, report):
+        self.screen.print_status(self.reporter.describe_changes(report))
+        return self.reporter.finish(report, may_ask=True)
+
+    @property
+    def reporter(self):
         working_folder = self.job.shipment.scope.working_folder
-        reporter = Reporter(self.screen, self.project, self.job.id, working_folder)
-        self.screen.print_status(reporter.describe_changes(report))
-        return reporter.finish(report, may_ask=True)
+        return Reporter(self.screen, self.project, self.job.id, working_folder)
+
+    def exit(self, script, **options):
+        """The exit code of a run whose command succeeds."""
+        report = self.run(script, **options)
+        return self.reporter.conclude(0, report)
 
     def explain(self, output, *arguments):
         """The hints after a failure with this output."""

@@ -172,10 +172,13 @@ def _fetch(
     ] = None,
     paths: Annotated[
         list[str] | None,
-        typer.Argument(metavar="[PATH]...", help="With --accept: only these files and folders."),
+        typer.Argument(metavar="[PATH]...", help="The files and folders for --accept or --leave."),
     ] = None,
     accept: Annotated[
         bool, typer.Option("--accept", help="Apply held changes, which can carry code.")
+    ] = False,
+    leave: Annotated[
+        bool, typer.Option("--leave", help="Let results there stay held, without an exit code 125.")
     ] = False,
     every: Annotated[
         bool, typer.Option("--all", help="Fetch every detached job, each into its own project.")
@@ -198,6 +201,8 @@ def _fetch(
     from econode.exec.display import Display
     from node.features.pooling.exec.commands.connection import open_link, perform
 
+    if leave and (accept or every or not paths):
+        raise typer.BadParameter("--leave takes an ID and paths, and neither --accept nor --all")
     if every and (job or accept or as_json):
         raise typer.BadParameter("--all takes no ID, --accept or --json: name each job by itself")
     if every:
@@ -205,11 +210,13 @@ def _fetch(
             return retrieval.fetch_all(link)
     if job is None:
         raise typer.BadParameter("expected a job's ID, or --all")
-    if paths and not accept:
+    if paths and not (accept or leave):
         raise typer.BadParameter("paths choose among held changes: add --accept")
 
     def fetch(display: Display | None = None) -> int:
         with open_link(home, display) as link:
+            if leave:
+                return retrieval.leave(link, job, paths or [])
             return retrieval.fetch(link, job, accept, paths or [])
 
     return perform(fetch, as_json) if as_json else fetch()

@@ -310,7 +310,7 @@ class CommandRunner:
             ):
                 streams.start(nursery)
                 if order.is_whole_job:
-                    serve = partial(self._steps.serve, run, order, container)
+                    serve = partial(self._steps.serve, run, order, container, streams.outputs)
                     nursery.start_soon(serve, spec.disk_bytes, turn.read_clock_s)
                 if order.is_whole_job and not (order.has_forwarded_ports or order.idle_s):
                     nursery.start_soon(_name_first_port, run, container)

@@ -18,6 +18,15 @@ _GATHER_SECONDS = 0.005
 _SMALL_READ_BYTES = _READ_BYTES // 32
 
 
+def close_reading_end(descriptor: int) -> None:
+    """Make the writes to a pipe fail. The descriptor stays valid for its owner, and is empty."""
+    empty, other_end = os.pipe()
+    os.close(other_end)
+    trio.lowlevel.notify_closing(descriptor)
+    os.dup2(empty, descriptor, inheritable=False)
+    os.close(empty)
+
+
 class Streams:
     """The pipes or terminals behind a container's stdin, stdout and stderr. If the log outgrows
     `bytes_max`, or cannot be written, `failure` says so and `scope` is cancelled."""
@@ -30,7 +39,8 @@ class Streams:
         self._has_input = order.has_input
         self.failure = ""
         self.scope = trio.CancelScope()
-        self._outputs: dict[int, int] = {}
+        self.outputs: dict[int, int] = {}
+        """The node's end of each logged stream."""
         self._input: trio.lowlevel.FdStream | None = None
         self.terminal: int | None = None
         """The node's end of the terminal, if the command controls one. It is not logged."""
@@ -61,18 +71,18 @@ class Streams:
                 tty.setraw(container_end)
                 termios.tcsetwinsize(container_end, order.size)
             os.set_blocking(node_end, False)
-            self._outputs[stream] = node_end
+            self.outputs[stream] = node_end
             self.container_fds.append(container_end)
 
     def start(self, nursery: trio.Nursery) -> None:
         if self._input is not None:
             nursery.start_soon(self._forward_input, self._input)
-        for stream in self._outputs:
+        for stream in self.outputs:
             nursery.start_soon(self._forward_output, stream)
 
     def drain(self) -> None:
         """Log what is left, once all processes have ended."""
-        for stream in self._outputs:
+        for stream in self.outputs:
             while self._copy_to_log(stream):
                 pass
 
@@ -85,21 +95,29 @@ class Streams:
         pipe.close()
 
     async def _forward_output(self, stream: int) -> None:
+        """The node keeps the container's end open, so only `close_reading_end` ends a stream."""
         while True:
-            await trio.lowlevel.wait_readable(self._outputs[stream])
-            if self._copy_to_log(stream) < _SMALL_READ_BYTES:
+            try:
+                await trio.lowlevel.wait_readable(self.outputs[stream])
+            except trio.ClosedResourceError:
+                return
+            if (size := self._copy_to_log(stream)) == 0:
+                return
+            if (size or 0) < _SMALL_READ_BYTES:
                 await trio.sleep(_GATHER_SECONDS)
 
-    def _copy_to_log(self, stream: int) -> int:
+    def _copy_to_log(self, stream: int) -> int | None:
+        """The bytes copied: 0 at the stream's end or a failure, and None if none are there yet."""
         if self.failure:
             return 0
         try:
-            data = os.read(self._outputs[stream], _READ_BYTES)
+            data = os.read(self.outputs[stream], _READ_BYTES)
             if self._command.log_bytes > self._bytes_max:
                 raise OSError(errno.ENOSPC, f"it has room for {self._bytes_max:,} bytes")
-            self._command.append_log(stream, data)
+            if data:
+                self._command.append_log(stream, data)
         except BlockingIOError:
-            return 0
+            return None
         except OSError as error:
             self._fail(f"the seller cannot keep the command's output: {error.strerror}")
             return 0

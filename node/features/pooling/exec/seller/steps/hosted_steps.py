@@ -45,6 +45,8 @@ class HostedStep:
         """Whether a response has brought the exit code."""
         self.send_signal = step.send_signal
         self.leader = step.leader
+        self.outputs = dict(step.outputs)
+        """The node's end of each output stream, while that is open."""
         self.notice = StepProgress(has_started=True)
         """What each response about the step says, beside its output."""
         self.is_explained = False
@@ -68,8 +70,8 @@ class HostedStep:
                 self._finish()
         finally:
             self._finish()
-            for descriptor in self._step.outputs.values():
-                os.close(descriptor)
+            while self.outputs:
+                os.close(self.outputs.popitem()[1])
 
     def _notify(self) -> None:
         self._news.set()
@@ -113,7 +115,8 @@ class HostedStep:
             while self.exit_code is None and not self.is_active:
                 await self._news.wait()
             if data is None:
-                await trio.lowlevel.wait_readable(self._step.outputs[stream])
+                with suppress(trio.ClosedResourceError):  # the next read finds the end
+                    await trio.lowlevel.wait_readable(self._step.outputs[stream])
 
     async def read_log(self, offset: int, wait_s: float) -> tuple[bytes, int | None]:
         """The log from `offset` on, and the exit code if that is all. Raises InvalidSchema."""

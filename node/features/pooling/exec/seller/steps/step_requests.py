@@ -4,7 +4,7 @@ workspaces."""
 import os
 import signal
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from itertools import accumulate
 
@@ -18,6 +18,7 @@ from econode.formats.commands.steps import (
     CONFLICTS_MAX,
     STEPS_MAX,
     TEXT_CHARS_MAX,
+    CloseOutput,
     FeedStep,
     PollStep,
     Signal,
@@ -39,6 +40,7 @@ from node.features.pooling.exec.seller.steps.edits import (
 )
 from node.features.pooling.exec.seller.steps.hosted_steps import HostedStep
 from node.features.pooling.exec.seller.storage import CommandStorage
+from node.features.pooling.exec.seller.streams import close_reading_end
 from node.features.pooling.runs.hosted import HostedRun
 from node.features.pooling.runs.selling import Sales
 from node.machine import open_files
@@ -73,6 +75,8 @@ class _Host:
         self.run = run
         self.order = order
         self.container = container
+        self.outputs: Mapping[int, int] = {}
+        """The node's end of each of the command's own output streams."""
         self.steps: dict[int, HostedStep] = {}
         self.starting = trio.Lock()
         self.signals = deque[int](maxlen=_SIGNALS_KEPT)
@@ -136,11 +140,13 @@ class StepServer:
         run: HostedRun,
         order: Order,
         container: Container,
+        outputs: Mapping[int, int],
         log_bytes_max: int,
         read_clock_s: Callable[[], float],
     ) -> None:
         """Take steps for a running container, until cancelled."""
         host = self._hosts[run] = _Host(run, order, container, log_bytes_max)
+        host.outputs = outputs
         try:
             async with trio.open_nursery() as host.nursery:
                 run.notify_change()
@@ -177,6 +183,9 @@ class StepServer:
     async def handle(self, run: HostedRun, request: StepRequest) -> Done | StepProgress:
         if isinstance(request, Signal):
             return Done(self._signal(run, request))
+        if isinstance(request, CloseOutput):
+            self._close_output(run, request)
+            return Done()
         if isinstance(request, StartStep):
             with trio.move_on_after(_POLL_SECONDS):
                 while not (run in self._hosts or run.container or run.state.is_over):
@@ -200,6 +209,13 @@ class StepServer:
                 return refusal
         poll = PollStep(request.run, request.step, 0, request.known_changes)
         return await self._poll(host, poll, _FIRST_POLL_SECONDS)
+
+    def _close_output(self, run: HostedRun, request: CloseOutput) -> None:
+        if (host := self._hosts.get(run)) is None or host.ended_at is not None:
+            return
+        outputs = host.outputs if request.step is None else _find_step(host, request.step).outputs
+        if request.stream in outputs:
+            close_reading_end(outputs[request.stream])
 
     def _signal(self, run: HostedRun, request: Signal) -> bool:
         """Whether the signal has reached its processes, or those have ended."""
