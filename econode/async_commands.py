@@ -65,7 +65,7 @@ class AsyncCommand:
         return exit_code
 
     async def cancel(self) -> None:
-        """Stop the command. Its files so far still arrive."""
+        """Stop the command. Its files so far are fetched, and held."""
         async with self._handover.connection.copy() as node:
             await node.jobs.cancel(self.job)
 

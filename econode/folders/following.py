@@ -6,6 +6,7 @@ and those that are still held.
 
 from collections.abc import Collection, Iterable
 
+from econode.folders.baseline import Baseline
 from econode.folders.continuing import Continuation
 from econode.folders.held import Held, HeldResults, get_job
 from econode.folders.history import History
@@ -15,7 +16,6 @@ from econode.folders.outdated import OutdatedFiles
 from econode.folders.placing import name_undo_topic
 from econode.folders.project import Project
 from econode.folders.scanning import Scan
-from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import list_parents
 from econode.project.policy import Hold
 
@@ -52,16 +52,17 @@ def add_unsent_results(project: Project, scan: Scan, job: str, continuation: Con
                 continuation.inherited.add(path)
 
 
-def find_lacking(shipment: Shipment, job: str, awaited: Collection[str]) -> Held | None:
+def find_lacking(
+    project: Project, baseline: Baseline, job: str, awaited: Collection[str]
+) -> Held | None:
     """A held result of a followed job that the follower would lack, and that the user has not
     changed since. The `awaited` jobs hand their files on by themselves."""
-    project = shipment.project
     followed = list_followed(project.history, job).difference(awaited)
-    results, tree = HeldResults(project), LocalTree(project, shipment.scan.links)
-    files = OutdatedFiles(project, shipment.baseline.terms)
+    results, tree = HeldResults(project), LocalTree(project, baseline.terms.links)
+    files = OutdatedFiles(project, baseline.terms)
     for held in results.list_all():
         path = held.entry.path
-        if followed.isdisjoint(map(get_job, held.runs)) or path in shipment.baseline.overlay:
+        if followed.isdisjoint(map(get_job, held.runs)) or path in baseline.overlay:
             continue
         is_current = held.counts or held.reason is Hold.WITHHELD
         is_unchanged = results.exists(held) and tree.read_fingerprint(path) == held.local

@@ -26,10 +26,13 @@ _LITTER = compile_later(rb"(?i)^(~|/tmp|/var/tmp)/(\.|[^/]*cache|jest_|tsx-|ray\
 _ANY_FOLDER = b"/"
 
 
-def leave_there(project: Project, paths: Iterable[bytes]) -> None:
-    """Record that the user needs no results at or below these paths on this machine."""
-    history = project.history
-    history.put(history.own(LEFT_THERE_TOPIC), dict.fromkeys(map(_drop_numbers, paths), b""))
+def leave_there(project: Project, paths: Iterable[bytes], is_owner: bool = True) -> None:
+    """Record that no results at or below these paths are needed on this machine.
+
+    The owner's word holds for all tokens, and a token's for its own jobs.
+    """
+    topic = LEFT_THERE_TOPIC if is_owner else project.history.own(LEFT_THERE_TOPIC)
+    project.history.put(topic, dict.fromkeys(map(_drop_numbers, paths), b""))
 
 
 def _drop_numbers(path: bytes) -> bytes:

@@ -51,7 +51,7 @@ from econode.project.languages import (
 
 _PASSES_MAX = 3
 _NEVER_LINKED = (Omission.SECRET, Omission.VERSION_CONTROL)
-_UNASKED = (Omission.SECRET, Omission.TOO_LONG)
+_UNASKED = (Omission.SECRET,)
 """Omissions that the user has neither chosen, nor is told of in another way."""
 
 MakeMeter = Callable[[int], Callable[[int], None]]
@@ -334,7 +334,7 @@ class Scanner:
         status = os.lstat(location)
         verdict = folder.ignore_rules.judge(location, stat.S_ISDIR(status.st_mode))
         is_forced = verdict is Verdict.FORCED
-        omission = _judge_path(path, name)
+        omission = judge_name(name)
         if omission is Omission.GENERATED:
             if name == RESULTS_FOLDER.encode():
                 self._scan.results_folders.append(location)
@@ -368,6 +368,7 @@ class Scanner:
         """Add a path whose name may go, or return why its kind or its content must stay."""
         if location in self._used_images:
             return Omission.IMAGE
+        _check_length(path)
         may_be_image = not is_forced and location not in self._includes
         if may_be_image and not self._reads_whole(status) and _is_image(location, status):
             if self._holds_back_image(path, location):
@@ -437,7 +438,7 @@ class Scanner:
         name = os.path.basename(path)
         if omission is Omission.SECRET and not (name.startswith(b".") and not is_forced):
             omission = None
-        if omission not in (Omission.SECRET, Omission.VERSION_CONTROL, Omission.TOO_LONG):
+        if omission not in (Omission.SECRET, Omission.VERSION_CONTROL):
             omission = self._add(folder, path, self._prefix + path, status, is_forced=True)
         if omission:
             self._scan.left[path] = omission
@@ -453,7 +454,7 @@ class Scanner:
             omission = folder.restriction
         assert omission is not None
         is_named = is_forced or location == self._scope.working_folder
-        if is_named and omission is not Omission.TOO_LONG:
+        if is_named:
             return folder._replace(restriction=None)
         if omission is Omission.HIDDEN:
             return self._judge_hidden(folder, path)
@@ -463,7 +464,7 @@ class Scanner:
                 return folder._replace(restriction=omission)
         elif omission is Omission.EDITOR and self._is_known(path):
             return folder._replace(restriction=folder.restriction or omission)
-        if omission is not Omission.TOO_LONG and is_within(self._scope.working_folder, location):
+        if is_within(self._scope.working_folder, location):
             return folder._replace(restriction=omission)
         self._scan.left[path] = omission
         return None
@@ -588,10 +589,13 @@ def identify_match(file: ListedFile, finding: Finding) -> Extra | None:
     return Extra(ExtraKind.MATCH, file.location + b"\0" + digest)
 
 
-def _judge_path(path: bytes, name: bytes) -> Omission | None:
+def _check_length(path: bytes) -> None:
+    """Refuse a path that no manifest can hold. Without it, the run would see another project."""
     if not manifest.is_valid_path(path.removeprefix(b"/")):
-        return Omission.TOO_LONG
-    return judge_name(name)
+        limits = f"{manifest.DEPTH_MAX} parts and {manifest.PATH_BYTES_MAX:,} bytes"
+        detail = f"expected paths of at most {limits}, got {path.count(b'/') + 1} and {len(path):,}"
+        where = os.fsdecode(path)[:100] + "…"
+        raise Problem("too-large", detail, where=where, remedy=f"name its folder in {IGNORE_FILE}")
 
 
 def _judge_target(

@@ -58,7 +58,6 @@ class Omission(Enum):
     HIDDEN = "it is hidden"
     LINK = "it is a link that leads out of the folder"
     ENDLESS_LINK = "it is a link to a home directory, or to a folder above itself"
-    TOO_LONG = "its path is too long"
     OWN_OUTPUT = "this command's output goes there"
     IMAGE = "it is the image, which goes without its secrets"
     OTHER_IMAGE = "it is a container image, whose layers may hold secrets"

@@ -11,7 +11,7 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from functools import cache
 from pathlib import Path
@@ -22,10 +22,12 @@ import msgspec
 from econode.folders.chunking import cut_bytes
 from econode.folders.scanning import MakeMeter
 from econode.formats.commands.manifest import ENTRIES_MAX, MANIFEST_BYTES_MAX, encode_manifest
+from econode.formats.commands.system_messages import SYSTEM_FILE_BYTES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.machine.machine_size import count_cores
 from econode.machine.syncing import TEMPORARY_SUFFIX, write_atomic
 from econode.problem import Problem
+from econode.project.ignoring import IGNORE_FILE
 from econode.system import stamps
 from econode.system.barriers import find_closed_folder
 from econode.system.parts import Part
@@ -137,6 +139,7 @@ class PartCache:
         with self._lock():
             walk = walk_part(self.part, packages)
             self._refuse_above(len(walk.files) + len(walk.entries), ENTRIES_MAX, "files")
+            self._refuse_large_files(walk.files)
             index = FileIndex(self.part, packages, self._index)
             files, withheld = index.list_files(walk, make_meter)
             listing = encode_manifest([*walk.entries.values(), *files])
@@ -165,6 +168,18 @@ class PartCache:
         with self._lock():
             (self._folder / "summary").unlink(missing_ok=True)
             write_atomic(self._index, forget_file(self._index, path))
+
+    def _refuse_large_files(self, files: Mapping[bytes, os.stat_result]) -> None:
+        """A seller would refuse the listing, but only after such a file has been read."""
+        for path, status in files.items():
+            if status.st_size > SYSTEM_FILE_BYTES_MAX:
+                raise Problem(
+                    "too-large",
+                    f"expected files of at most {SYSTEM_FILE_BYTES_MAX >> 30} GiB in your system,"
+                    f" got one of {status.st_size:,} bytes",
+                    where=os.fsdecode(self.part.top + b"/" + path),
+                    remedy=f"name it in an {IGNORE_FILE} beside it, or give " + flag("--no-system"),
+                )
 
     def _refuse_above(self, count: int, limit: int, unit: str) -> None:
         if count > limit:

@@ -4,12 +4,11 @@ import hashlib
 import os
 
 from econode.formats.commands.manifest import KEY_BYTES, Entry, Kind, count_bytes, decode_manifest
-from econode.formats.commands.system_messages import BLOCK_BYTES
+from econode.formats.commands.system_messages import BLOCK_BYTES, SYSTEM_FILE_BYTES_MAX
 from identity.errors import InvalidSchema
 from node.containers.trees import ListedTree
 
-_FILE_BYTES_MAX = 64 << 30
-_RECIPE_BYTES_MAX = _FILE_BYTES_MAX // BLOCK_BYTES * KEY_BYTES
+_RECIPE_BYTES_MAX = SYSTEM_FILE_BYTES_MAX // BLOCK_BYTES * KEY_BYTES
 _NEIGHBOUR_BYTES_MAX = 64 << 10
 _NEIGHBOURS_BYTES_MAX = 2 << 20
 
@@ -29,7 +28,7 @@ class Listing(ListedTree):
             raise InvalidSchema(str(error)) from None
         if any(len(entry.content) > _RECIPE_BYTES_MAX for entry in self.entries):
             raise InvalidSchema(
-                f"expected a system without files of over {_FILE_BYTES_MAX >> 30} GiB"
+                f"expected a system without files of over {SYSTEM_FILE_BYTES_MAX >> 30} GiB"
             )
         self.id = id_
         self.is_compared = bytearray(len(self.entries))

@@ -74,11 +74,10 @@ def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
     link.turn_to(job.id)
     link.connect()  # the node refuses a token's link to another's job
     with closing(open_known_project(link, job)) as project:
-        project.history.token = get_token(job) if read_token_variable() else ""
         viewpoint = _find_viewpoint(project)
         locations = (os.path.normpath(os.path.join(viewpoint, os.fsencode(x))) for x in texts)
         paths = [(x + b"/").removeprefix(project.prefix).removesuffix(b"/") for x in locations]
-        leave_there(project, paths)
+        leave_there(project, paths, is_owner=not read_token_variable())
         names = PathNames(os.fsencode(project.folder), viewpoint).list_each(paths)
     link.display.print_status(
         f"results in {names} may stay held, and no longer change an exit code;"

@@ -12,6 +12,7 @@ from econode.folders.history import locate_history
 from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import list_parents
+from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
 from econode.project.languages import is_test_runners
@@ -162,3 +163,21 @@ class Notices:
         location = os.path.normpath(os.path.join(self._scope.working_folder, word))
         is_inside = is_within(location, self._scope.root)
         return self._scope.to_relative(location) if is_inside else location
+
+
+def require_predecessors_files(shipment: Shipment, job: str, awaited: Collection[str]) -> None:
+    """Refuse a follower that would start without a file that a job before it has left.
+
+    The `awaited` jobs hand their files on by themselves. Raises Problem or OSError.
+    """
+    from econode.folders.following import find_lacking  # only `--after` needs it
+
+    if (held := find_lacking(shipment.project, shipment.baseline, job, awaited)) is None:
+        return
+    names = PathNames(shipment.scope.root, shipment.scope.working_folder)
+    earlier = get_job(held.run)
+    detail = f"this job would lack {names.show(held.entry.path)}, which job {earlier} has left held"
+    place = names.quote(held.entry.path) if held.reason.needs_name else names.quote(b"")
+    folder = names.show(os.fsencode(f"{RESULTS_FOLDER}/{earlier}"))
+    remedy = f"take it by `econode job fetch {earlier} --accept {place}`, or delete {folder}"
+    raise Problem("invalid-request", detail, where=flag("--after"), remedy=remedy)

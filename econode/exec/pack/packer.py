@@ -14,7 +14,7 @@ from econode.exec.link import Seller
 from econode.exec.pack import dependencies
 from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
-from econode.exec.pack.notices import JOBS_NAMED, Notices
+from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.pack.question import Question
 from econode.exec.place.candidates import Candidate, make_advice
@@ -101,9 +101,7 @@ class Packer:
         scan = partial(self._scan, only_seller, git_view, early_to=early_to)
         shipment, candidates = self._ask(candidates, scan)
         if self._options.after:
-            from econode.exec.pack.predecessors_files import require_all  # slow to import
-
-            require_all(shipment, self._job.short_id, chained_jobs)
+            require_predecessors_files(shipment, self._job.short_id, chained_jobs)
         self._name_other_systems(candidates)
         history = shipment.project.history
         is_first = note_sellers(history, recipients) or self._has_new_seller

@@ -22,7 +22,7 @@ ENTRIES_MAX = 1_000_000
 _MANIFEST_CHUNKS_MAX = 16_384
 DEPTH_MAX = 100
 _TARGET_BYTES_MAX = 4_096
-_PATH_BYTES_MAX = 3_000
+PATH_BYTES_MAX = 3_000
 _NAME_BYTES_MAX = 255
 _KEY = struct.Struct(">20sI")
 KEY_BYTES = _KEY.size
@@ -85,7 +85,7 @@ def describe_version(entry: Entry) -> bytes:
 
 def is_valid_path(path: bytes) -> bool:
     parts = path.split(b"/")
-    if len(path) > _PATH_BYTES_MAX or len(parts) > DEPTH_MAX or b"\0" in path:
+    if len(path) > PATH_BYTES_MAX or len(parts) > DEPTH_MAX or b"\0" in path:
         return False
     return _FORBIDDEN_NAMES.isdisjoint(parts) and max(map(len, parts)) <= _NAME_BYTES_MAX
 

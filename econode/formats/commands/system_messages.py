@@ -13,6 +13,7 @@ from econode.formats.commands.manifest import CHUNK_BYTES_MAX, ENTRIES_MAX, KEY_
 
 BLOCK_BYTES = CHUNK_BYTES_MAX
 SYSTEM_PARTS_MAX = 200
+SYSTEM_FILE_BYTES_MAX = 64 << 30
 READS_AT_ONCE = 4_096
 LISTINGS_FOLDER = b".system"
 """The folder of the listings in the manifest of included files."""

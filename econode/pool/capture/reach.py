@@ -210,9 +210,9 @@ class Reach:
             return [name for name in ("__wrapped__", REGISTRY) if name in vars(value)]
         is_plain_import = type(value.__globals__.get("__loader__")) is SourceFileLoader
         if is_plain_import and value.__code__ not in self._codes[module]:
-            self._warn(
-                f"{self.sources[module].path} has changed since its import; other machines run the"
-                " new code with the old variables until you reload it"
+            self.needs.obstacle = (
+                f"{self.sources[module].path} has changed since its import, so other machines would"
+                " run other code until you reload it"
             )
         self._follow_code(value.__code__, module)
         return [

@@ -4,14 +4,16 @@ import os
 
 import pytest
 
+from econode.exec.pack.notices import require_predecessors_files
 from econode.folders.accepting import Acceptance
-from econode.folders.following import find_lacking, note_followed
+from econode.folders.following import note_followed
 from econode.folders.judging import RunEnd
 from econode.folders.outdated import leave_there
 from econode.folders.placing import Report
 from econode.folders.shipment import pack
 from econode.folders.undoing import undo
 from econode.formats.commands.manifest import Entry, Kind
+from econode.problem import Problem
 from tests.features.exec.trips import Trip, read_tree, shell
 
 ELF = r"printf '\177ELF%s'"
@@ -179,10 +181,14 @@ def test_a_seller_gets_no_withheld_file_by_guessing_it(tmp_path):
     assert b"private/pin.txt" not in follow(trip, trip.job.id, seller="cy").entries
 
 
-def test_a_follower_elsewhere_would_lack_a_held_result(tmp_path):
+def test_a_follower_is_refused_where_it_would_lack_a_held_result(tmp_path):
+    def start_at(seller):
+        require_predecessors_files(follow(trip, trip.job.id, seller), "next", ())
+
     trip = Trip(tmp_path, put("model.pkl"))
     trip.run(put("model.pkl", text="new"))
-    assert find_lacking(follow(trip, trip.job.id), "next", ()) is None
-    assert find_lacking(follow(trip, trip.job.id, "cy"), "next", ()).entry.path == b"model.pkl"
+    start_at("bob")
+    with pytest.raises(Problem, match=r"would lack model\.pkl"):
+        start_at("cy")
     shell(trip.home, "echo mine > model.pkl")
-    assert find_lacking(follow(trip, trip.job.id, "cy"), "next", ()) is None
+    start_at("cy")

@@ -330,3 +330,14 @@ def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key
     line, path = caught.value.remedy.split()[-3::2]
     shell(tmp_path, f"echo '{line}' > {path}")
     assert pack("real.py") == ["real.py"]
+
+
+def test_folders_that_are_too_deep_refuse_the_run_until_they_are_ignored(tmp_path):
+    trip = Trip(tmp_path, f"echo 1 > a.csv; mkdir -p {'d/' * 1_200}")
+    try:
+        with pytest.raises(Problem, match="at most 100 parts"):
+            trip.send()
+        (trip.home / ".econodeignore").write_text("/d")
+        assert trip.list_sent() == ["a.csv"]
+    finally:
+        shell(trip.home, "rm -r d")

@@ -15,6 +15,7 @@ from econode.formats.commands import messages
 from econode.formats.commands.manifest import Kind
 from econode.formats.commands.messages import Done
 from econode.formats.commands.system_messages import BLOCK_BYTES, ListedFile, Reads, Supply
+from econode.problem import Problem
 from econode.system import listings
 from econode.system.installations import Installations
 from econode.system.listings import PartCache
@@ -329,3 +330,13 @@ def test_a_secret_variable_that_is_newer_than_the_listing_counts(root, monkeypat
 def test_of_a_shared_folder_only_the_programs_go(root):
     write(root / "bin", {"tool": SCRIPT, "notes.txt": "private", "folder/tool": SCRIPT}, 0o755)
     assert list_names(list_part(root, "bin", PartKind.PROGRAMS)) == {"tool"}
+
+
+def test_a_file_that_no_seller_takes_is_refused_before_it_is_read(root):
+    write(root, {"opt/tool/model.bin": ""})
+    os.truncate(root / "opt/tool/model.bin", 65 << 30)
+    cache = PartCache(Part(bytes(root / "opt/tool"), PartKind.INSTALLATION))
+    with pytest.raises(Problem, match="at most 64 GiB"):
+        cache.renew(Packages(str(root)), lambda _: pytest.fail("it is being read"))
+    write(root, {"opt/tool/.econodeignore": "model.bin"})
+    assert "model.bin" not in list_names(list_part(root, "opt/tool", PartKind.INSTALLATION))

@@ -1,6 +1,7 @@
 """The own machine is a process pool, however its processes start. Each case is a real script, whose
 Executor talks to a node that knows no seller."""
 
+import re
 import textwrap
 
 import pytest
@@ -93,6 +94,18 @@ def test_a_reloaded_module_reaches_the_process(run):
             print(pool.submit(use).result())
     """
     assert run(source, rates="def rate(): return 'first'")[0] == ["first", "second one"]
+
+
+def test_a_module_that_was_edited_since_its_import_does_not_travel(run):
+    source = """
+        import rates
+        open("rates.py", "w").write("def rate(): return 'second one'")
+        with Executor(1) as pool:
+            print(pool.submit(rates.rate).result())
+    """
+    lines, errors = run(source, rates="def rate(): return 'first'")
+    assert lines == ["first"]
+    assert re.search("runs on this machine alone: .*rates.py has changed since", errors)
 
 
 @pytest.mark.full
