@@ -259,8 +259,9 @@ class Step:
             self._display.print_status(reporter.describe_changes(self._report))
             reporter.finish(self._report, may_ask=False)
         self._display.note_delivery([], [], {os.fsdecode(x): "commits" for x in self._bundles}, {})
-        # What the workspace has only started from counts at its end, and not at every step.
-        own = [held for held in self._report.held if held.run == self._job]
+        # Edits of source code are meant for the next steps, which have them. Those edits, and what
+        # the workspace has only started from, count at its end.
+        own = [x for x in self._report.held if x.run == self._job and not x.is_own_source]
         return reporter.conclude(exit_code, dataclasses.replace(self._report, held=own))
 
     def _deliver(self, files: WorkspaceFiles, progress: StepProgress) -> None:

@@ -56,6 +56,7 @@ def test_a_history_hides_nothing(user, seed):
         way.undo = lambda: user.start("job", "undo", space.job).communicate()
         WorkspaceOracle(way, find_cache() / "replaced", seed).play(8)
         step("chmod -R u+w .; find . -name 'outside*' -delete")
+        user.type("job", "fetch", space.job, "--leave", ".")
 
 
 def test_an_edit_waits_until_its_folder_can_be_written(user):
@@ -68,7 +69,8 @@ def test_an_edit_waits_until_its_folder_can_be_written(user):
             done = sh(space, "cat data/a.csv data/deep/b.csv; stat -c %a data")
             assert done.stdout == "1\n2\n555\n"
             assert "cannot take your edits of data/a.csv, other/a.csv" in done.summary.notes[0]
-        sh(space, "chmod 755 data other; mv data moved; ln -s moved data", check=True)
+        with pytest.raises(econode.CommandFailed, match="old files here"):
+            sh(space, "chmod 755 data other; mv data moved; ln -s moved data")
         done = sh(space, "cat data/a.csv other/a.csv moved/a.csv")
         assert done.stdout == "2\n2\n1\n"
         assert "changed on both sides: data." in done.summary.notes[0]
@@ -94,6 +96,8 @@ def test_commits_come_home_as_a_bundle_and_change_nothing(user):
         done = sh(space, "git commit -q --allow-empty -m fourth; git switch -q --detach HEAD~3")
         assert "your commits no longer go there" in done.summary.notes[0]
         assert "fourth" in follow_advice(user.folder, done.summary.notes)
+        with pytest.raises(econode.CommandFailed, match=r"old files here .* a\.py"):
+            space.close()
 
 
 def test_git_begins_to_work_once_the_user_sends_it(user):

@@ -162,7 +162,7 @@ def test_a_shell_under_a_token_gets_json_and_stays_within_its_rights(lab, user, 
     spent = json.loads(
         user.sh("ls ~/.cache/x || echo >c.csv; sleep 999", "--json", "--cores", "4", code=125)[0]
     )
-    assert (spent["error"]["type"], spent["arrived"]) == ("limit-reached", ["c.csv"])
+    assert (spent["error"]["type"], spent["held"]["c.csv"]) == ("limit-reached", "unfinished")
     assert 0 < spent["cost"] <= 1
     fetch = "job", "fetch", owners["job"], "--accept", "--json"
     assert json.loads(user.type(*fetch, code=125)[0])["error"]["type"] == "not-own-work"

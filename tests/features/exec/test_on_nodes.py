@@ -293,12 +293,18 @@ def test_two_streams_into_one_pipe_keep_their_order(user):
     assert b"o1e1o2e2o3e3" in process.communicate(timeout=60)[0]
 
 
+def list_held(user):
+    """The names of the held files, if nothing has arrived."""
+    assert os.listdir(user.folder) == ["econode-results"]
+    return sorted(path.name for path in user.folder.glob("econode-results/*/*"))
+
+
 def test_ctrl_c_reaches_the_program_and_a_second_one_kills_it(user):
     process = user.begin(f"trap 'echo saved | tee state.txt' INT; {GATED}")
     process.send_signal(signal.SIGINT)
     assert process.stdout.readline() == b"saved\n"
     process.send_signal(signal.SIGINT)
-    assert (process.wait(60), (user.folder / "state.txt").exists()) == (130, True)
+    assert (process.wait(60), list_held(user)) == (130, ["starts.txt", "state.txt"])
     job = user.read_job()
     assert (job["state"], job["failed"], job["reason"]) == ("cancelled", 0, "")
     assert "has already ended (cancelled)" in user.type("job", "cancel", job["id"])[0]
@@ -341,13 +347,19 @@ def test_the_pool_says_that_the_seller_runs_commands(lab):
     lab.wait("buyer", is_known, "see the seller's processor")
 
 
-def test_a_closed_pipe_ends_a_command_and_says_how_to_get_its_files(user):
-    process = user.begin("echo kept >kept.csv; yes begun")
+@pytest.mark.parametrize(
+    ("writer", "errors", "exit_code"),
+    [
+        ("yes begun", PIPE, 128 + signal.SIGPIPE),
+        ("python -c 'while True: print(\"begun\")'", subprocess.STDOUT, 1),
+    ],
+)
+def test_a_closed_pipe_ends_a_command_as_at_home(user, writer, errors, exit_code):
+    script = f"echo kept >kept.csv; exec {writer} 2>/dev/null"
+    process = user.start("exec", "-y", "sh", "-c", script, stderr=errors)
+    assert b"begun\n" in process.stdout
     process.stdout.close()
-    remedy = re.search(r"to get its files: econode (.*)", process.stderr.read().decode())
-    assert process.wait(60) == 128 + signal.SIGPIPE
-    user.wait_idle()
-    user.type(*remedy[1].split())
+    assert process.wait(60) in (exit_code, 120)  # Python's, if its last flush fails too
     assert (user.folder / "kept.csv").read_text() == "kept\n"
 
 
@@ -374,12 +386,12 @@ def test_an_urgent_job_is_next_and_the_rate_follows_the_load(user):
 def test_a_time_limit_is_named_and_lets_the_command_save(user):
     script = "trap 'echo saved > state.txt; exit' TERM; sleep 999 & wait"
     errors = user.sh(script, "--time", "1s", code=125)[1]
-    assert ("TERM after 1s" in errors, os.listdir(user.folder)) == (True, ["state.txt"])
+    assert ("TERM after 1s" in errors, list_held(user)) == (True, ["state.txt"])
 
 
-def test_a_budget_stops_the_command_and_its_files_come(user):
+def test_a_budget_stops_the_command_and_its_files_are_held(user):
     assert "raise the budget" in user.sh(GATED, "--budget", "1", code=125)[1]
-    assert (user.read_job()["paid"], os.listdir(user.folder)) == (1, ["starts.txt"])
+    assert (user.read_job()["paid"], list_held(user)) == (1, ["starts.txt"])
 
 
 def test_a_command_outlasts_a_pause_and_a_kill_of_its_own_node(lab, user):
@@ -418,7 +430,8 @@ def test_a_detached_commands_files_come_while_it_runs_and_after_a_crash(lab, use
     lab.start("seller")
     assert [user.type("job", "logs", x, "-f")[0] for x in (retried, queued)] == ["1\n2\n", "kept"]
     assert user.type("job", "logs", job, "-f", code=1)[0] == "begun\nended\ninput"
-    user.type("job", "fetch", job)
+    assert "cut short" in user.type("job", "fetch", job, code=125)[1]
+    user.type("job", "fetch", job, "--accept")
     assert (user.folder / "last.txt").read_text() == "input"
     lab.wait("buyer", lambda x: x.ask("GET", f"/v1/jobs/{job}")["state"] == "failed", "see its end")
 
@@ -525,6 +538,8 @@ def test_a_chain_at_one_seller_runs_while_the_buyer_is_off(lab, user):
     lab.start("buyer")
     lab.wait_trading("buyer")
     user.type("job", "wait", last.strip())
+    assert "--leave old.csv" in user.type("job", "fetch", last.strip(), code=125)[1]
+    user.type("job", "fetch", last.strip(), "--leave", "old.csv")
     user.type("job", "fetch", last.strip())
     assert (user.folder / "third.csv").read_text() == "one\n"
     assert (user.folder / "seen.txt").read_text().split() == [
@@ -628,7 +643,8 @@ def test_a_tokens_jobs_caches_and_partners_are_its_own(lab, user):
     assert (user.type("job", "logs")[0], last[0]) == ("owner\n", "newest\n")
     listed = json.loads(agent.type("job", "list", "--json")[0])["jobs"]
     assert (len(listed), len({x["token_id"] for x in listed})) == (3, 1)
-    assert job in user.type("job", "fetch", "--all")[1]
+    # Its exit code depends on whether earlier tests have left stopped jobs.
+    assert job in user.start("job", "fetch", "--all").communicate(timeout=120)[1].decode()
     assert not (user.folder / "agent.csv").exists()
     agent.type("job", "fetch", "--all")
     assert (user.folder / "agent.csv").exists()
@@ -643,9 +659,9 @@ def test_a_first_run_prints_at_most_eight_lines(user):
     script = """
     echo 2 | tee a.csv keep.py new.py m.pt b.odd c.yaml /tmp/left ~/result.csv; touch __init__.py
     """
-    lines = user.sh(script, "--time", "1h")[1].splitlines()
+    lines = user.sh(script, "--time", "1h", code=125)[1].splitlines()
     assert len(lines) <= 8, "\n".join(lines)
-    assert all(name in lines[-1] for name in ("keep.py", "new.py", "m.pt", "b.odd", "c.yaml"))
+    assert all(name in lines[-2] for name in ("keep.py", "new.py", "m.pt", "b.odd", "c.yaml"))
 
 
 def test_a_command_finds_its_root_its_included_files_and_the_users_zone(user, tmp_path):

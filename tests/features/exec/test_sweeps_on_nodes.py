@@ -293,7 +293,7 @@ def test_an_input_that_clashes_is_listed_as_failed_and_its_resume_frees_the_foll
     sweep = detach(user, "echo $0 >>new.log", ["a", "b"], *on)
     report = start(user, "sort new.log >sorted.txt", "--after", sweep)
     wait_for(user, report, lambda job: job["chain"] == "paused", "the pause")
-    user.type("job", "fetch", sweep)
+    user.type("job", "fetch", sweep, code=1)
     assert sorted(x["state"] for x in show(user, sweep, "inputs")[0]) == ["done", "failed"]
     assert "written new.log too" in user.type("job", "logs", sweep, "--failed")[1]
     wait_for(user, report, lambda job: "--resume" in job["waits"], "the remedy")

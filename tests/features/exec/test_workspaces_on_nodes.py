@@ -87,6 +87,26 @@ def test_edits_go_results_come_and_a_conflict_loses_nothing(user):
     assert [path.name for path in user.folder.glob("*.csv")] == ["s.csv"]
 
 
+def test_no_step_passes_off_an_old_or_a_half_file(user):
+    shell(user.folder, "echo old | tee model.pkl table.csv")
+    space = Workspace(yes=True)
+    with pytest.raises(econode.CommandFailed, match=r"--accept model\.pkl"):
+        sh(space, "echo new >model.pkl")
+    half = "echo half >table.csv; echo begun; sleep 999"
+    with commands.start(half, shell=True, inside=space.job, stdout=subprocess.PIPE) as step:
+        assert step.stdout.readline() == b"begun\n"
+        step.kill()
+    assert sh(space, "cat table.csv; echo 1 >next.csv").summary.arrived == ["next.csv"]
+    endless = "yes; echo after >after.csv"
+    with commands.start(endless, shell=True, inside=space.job, stdout=subprocess.PIPE) as step:
+        step.stdout.close()
+        assert step.wait() == 0
+    with pytest.raises(econode.CommandFailed, match=r"model\.pkl, table\.csv"):
+        space.close()
+    texts = [(user.folder / x).read_text() for x in ("model.pkl", "table.csv", "after.csv")]
+    assert texts == ["old\n", "old\n", "after\n"]
+
+
 def test_edits_survive_leftovers_repeats_and_a_step_that_does_not_start(user, monkeypatch):
     shell(user.folder, "mkdir d; echo 1 | tee d/a.txt f.csv")
     with Workspace(yes=True, outputs=["."]) as space:
