@@ -22,6 +22,7 @@ def order_parcel(
     candidate = parcel.candidate
     site = _read_site(job, parcel, argv)
     job_id = bytes.fromhex(job.link.job)
+    fields["is_detached"] = job.options.is_detached
     return make_order(
         job.options, job_id, candidate.bid, candidate.terms, site, argv, variables, **fields
     )

@@ -160,6 +160,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The buyer's own system or image, in place of the seller's system."""
     account: Account | None = None
     """The user that an image's command runs as."""
+    is_detached: bool = False
+    """Whether nobody attends the run, so that it may begin anew after its seller's restart."""
 
     @property
     def is_whole_job(self) -> bool:

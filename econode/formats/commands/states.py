@@ -46,15 +46,21 @@ NEXT_STATES = {
 }
 STARTS_MAX = 10
 """The most starts of a run that may be retried. The run itself may be what stops the machine."""
+FRESH_STARTS_MAX = 4
+"""The most starts of a run that begins anew. They are fewer, since each repeats all of the work."""
 
 
-def choose_after_stop(state: RunState, starts: int, may_retry: bool) -> RunState:
+def choose_after_stop(
+    state: RunState, starts: int, may_retry: bool, is_repeatable: bool = False
+) -> RunState:
     """The state in which a run goes on after its seller's node has stopped.
 
-    A program has effects, so one that has started repeats only if its buyer has asked for that.
+    A program has effects. So one that has started repeats only if its buyer has asked for that, or
+    if it `is_repeatable`: none of its effects can have left its folder.
     """
     if state.is_over:
         return state
-    if state.has_processes and not (may_retry and starts < STARTS_MAX):
+    starts_max = STARTS_MAX if may_retry else FRESH_STARTS_MAX if is_repeatable else 0
+    if state.has_processes and starts >= starts_max:
         return RunState.ENDED
     return RunState.QUEUED

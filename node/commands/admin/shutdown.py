@@ -25,7 +25,7 @@ def confirm_stop(client: NodeClient, *, is_confirmed: bool) -> None:
     _print_waiting(queues.own)
     if started := _list_started(queues.own):
         _print_jobs(f"stopping ends {_count_started(started)}:", started)
-        risk = "a running one begins again only if it has --retry; to wait: econode down --drain"
+        risk = "a running one fails, or must begin again; to wait: econode down --drain"
         confirm(risk, "Stop now?", is_confirmed=is_confirmed)
 
 

@@ -2,7 +2,8 @@
 
 Invariants:
 - Only `change_state` changes the state.
-- RUNNING is on disk before the first process starts, so no run starts twice unasked.
+- RUNNING is on disk before the first process starts, so no start goes uncounted.
+- A run ceases to be repeatable on disk before a port, a step or a signal reaches it.
 - A buyer learns of a run only once it is on disk, and of its outcome only once it is ENDED.
 """
 
@@ -159,10 +160,17 @@ class HostedRun:
         )
 
     async def record_start(self) -> None:
-        """Store a start before it happens, so that no crash can cause a second one."""
+        """Store a start before it happens, so that no crash can hide it."""
         self.record.starts += 1
         self.change_state(RunState.RUNNING)
         await self._store.flush()
+
+    async def forbid_repeat(self) -> None:
+        """Note that the buyer acts on the processes, which a new start would not repeat."""
+        if not (self.record.was_reached or self.state.is_over):
+            self.record.was_reached = True
+            self.save()
+            await self._store.flush()
 
     def end(self, outcome: Outcome) -> None:
         self.record.outcome = outcome
@@ -205,6 +213,22 @@ class HostedRun:
         if offset < self.log_bytes:
             os.truncate(self._log, offset)
             self._set_sizes(offset, self.input_bytes)
+
+    def move_output_to_stderr(self) -> bool:
+        """Relabel the whole log as standard error, since a lost start's output is no result.
+
+        Offsets stay valid for those who read it. Returns whether it ends within a line. Blocks.
+        """
+        offset = 0
+        last = b"\n"
+        while data := self.read_log(offset)[0]:
+            chunks = [chunk for _, chunk in split_log(data)]
+            with self._log.open("r+b") as log:
+                log.seek(offset)
+                log.writelines(LOG_HEAD.pack(STDERR, len(chunk)) + chunk for chunk in chunks)
+            offset += len(data)
+            last = b"".join(chunks)[-1:] or last
+        return last != b"\n"
 
     def append_log(self, stream: int, data: bytes) -> None:
         with self._log.open("ab") as log:

@@ -50,6 +50,15 @@ class RunRecord(msgspec.Struct):
     peak_memory_bytes: int = 0
     is_workspace: bool = False
     """A workspace's `inherited` changes also hold its buyer's edits."""
+    is_isolated: bool = False
+    """Whether it is detached, and its last start had no way out of its container."""
+    was_reached: bool = False
+    """Whether its buyer has asked for a port, a shell, a step or a signal."""
+
+    @property
+    def is_repeatable(self) -> bool:
+        """Whether a new start from the order's files can take the place of a lost one."""
+        return self.is_isolated and not self.was_reached
 
     def list_inputs(self) -> tuple[bytes, ...]:
         """The recipes of all manifests that the buyer has sent for the command."""

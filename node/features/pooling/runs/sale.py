@@ -207,7 +207,9 @@ class Sale:
         record = self.record
         for run in runs:
             outcome = run.record.outcome or record.outcome
-            state = choose_after_stop(run.state, run.record.starts, record.may_retry)
+            state = choose_after_stop(
+                run.state, run.record.starts, record.may_retry, run.record.is_repeatable
+            )
             if outcome or state is RunState.ENDED:
                 self._end(run, outcome or Outcome(failure=NODE_STOPPED, is_lost=True))
                 continue

@@ -139,7 +139,7 @@ class CommandOrders:
             transfer.upload, seller, folder.entries, lambda _: folder, None, limiter=self._threads
         )
         site = Site(path, Environment(tools=tools), _choose_zone(options.variables))
-        fields = {"manifests": (recipe,), "follows": bool(options.after)}
+        fields = {"manifests": (recipe,), "follows": bool(options.after), "is_detached": True}
         order = make_order(options, job.record.id, bid, terms, site, options.argv, {}, **fields)
         cores = count_cores_to_buy(options, bid)
         data, limit_ms = encode_purchase(order, cores, options.memory_bytes, options.budget)

@@ -55,6 +55,11 @@ from node.work.guests import NOT_FREE
 
 TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"
+_CONTINUES = "the seller's node has restarted, so the command begins again with its files"
+_BEGINS_ANEW = (
+    "the seller's node has restarted, so the command begins anew from the files that you sent;"
+    " any output above is of the lost start"
+)
 _PORT_POLL_SECONDS = 2.0
 _EPHEMERAL_PORTS_FROM = 32_768
 """A program that lets the system choose its port mostly talks to itself, as MPI does."""
@@ -200,6 +205,8 @@ class CommandRunner:
         async with hold(order.environment) as environment, hold(order.tools) as tools:
             run.set_phase("it writes the folder", PhaseKind.PREPARATION)
             workspace = Workspace(self._storage, space, run, order)
+            if run.record.starts and not order.may_retry:
+                await workspace.discard_lost_start()
             shared = await workspace.write_files()
             async with (
                 self._systems.lend(run, order.system) as system,
@@ -227,7 +234,7 @@ class CommandRunner:
                     listing = await _to_thread(digest_listing_order, trees, spec.scratch.parent)
                 async with add_layers(spec, prepared, run.warn) as spec:
                     self._stop_if_revoked(attempt)
-                    await self._record_start(run, spec)
+                    await self._record_start(run, order, spec)
                     return _add_listing(await self._run_container(attempt, order, spec), listing)
 
     def _make_spec(
@@ -283,11 +290,14 @@ class CommandRunner:
             raise RunFailed("crashed", "a GPU has failed its self-test, or is no longer granted")
         return usable
 
-    async def _record_start(self, run: HostedRun, spec: Spec) -> None:
+    async def _record_start(self, run: HostedRun, order: Order, spec: Spec) -> None:
         await trio.lowlevel.checkpoint_if_cancelled()
         record = run.record
         if record.starts:
-            run.warn("the seller's node has restarted, so the command begins again with its files")
+            run.warn(_CONTINUES if order.may_retry else _BEGINS_ANEW)
+        # Granted folders are read-only, and a GPU keeps nothing, so these grants allow a repeat.
+        is_connected = spec.has_network or order.has_forwarded_ports or order.has_terminal
+        record.is_isolated = order.is_detached and not (is_connected or order.idle_s)
         prefix = record.path + b"/"
         targets = (os.fsencode(mount.target) for mount in spec.mounts)
         record.mounted = tuple(x.removeprefix(prefix) for x in targets if x.startswith(prefix))

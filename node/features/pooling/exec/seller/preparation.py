@@ -9,7 +9,13 @@ import trio
 
 from econode.formats.commands.container_paths import HOME
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, is_valid_path
-from econode.formats.commands.messages import SHARED_BYTES_MIN, SHARED_FILES_MAX, Order
+from econode.formats.commands.messages import (
+    SHARED_BYTES_MIN,
+    SHARED_FILES_MAX,
+    STDERR,
+    Leftovers,
+    Order,
+)
 from identity.errors import InvalidSchema
 from node.containers.image_homes import is_filled
 from node.containers.spec import BuyerSystem, Mount
@@ -18,6 +24,7 @@ from node.features.pooling.exec.seller.storage import CommandStorage, Space
 from node.features.pooling.runs.hosted import HostedRun
 from node.folders.checkout import Entries, check_tree
 from node.folders.surroundings import create_surroundings
+from node.native import folders
 
 _IDLE_COPIES_KEPT = 2
 _PROBE_TRUSTED_SECONDS = 10.0
@@ -38,6 +45,22 @@ class Workspace:
         self._order = order
         self.image: Path | None = None
         """The tree of the order's image, once the files are written."""
+
+    async def discard_lost_start(self) -> None:
+        """Delete all that an earlier start has written. A crash meanwhile only repeats this."""
+        command = self._command
+        async with command.collecting:
+            checkout, command.checkout = command.checkout, None
+            command.record.checkout = ""
+            command.record.leftovers = Leftovers()
+            command.save()
+        if checkout is not None:
+            await _to_thread(checkout.discard)
+        await _to_thread(folders.remove, command.surroundings)
+        # No record says which of the project's caches it had.
+        await self._space.caches.clear(self._order.path, self._order.cache)
+        if await _to_thread(command.move_output_to_stderr):
+            command.append_log(STDERR, b"\n")
 
     async def write_files(self) -> list[Mount]:
         """Fill the command's checkout. Returns the read-only mounts of the files that it shares."""

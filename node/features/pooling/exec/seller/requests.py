@@ -48,8 +48,15 @@ from econode.formats.commands.queue_messages import (
 )
 from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.states import RunState
-from econode.formats.commands.steps import FeedStep, PollStep, StartStep, StepProgress, StepRequest
-from econode.formats.commands.streams import Segment, StreamRequest
+from econode.formats.commands.steps import (
+    FeedStep,
+    PollStep,
+    Signal,
+    StartStep,
+    StepProgress,
+    StepRequest,
+)
+from econode.formats.commands.streams import Open, Segment, StreamRequest
 from econode.formats.commands.system_messages import Stock, SystemRequest
 from identity.errors import InvalidBytes, InvalidSchema
 from node.agents.offers import Offers
@@ -252,6 +259,8 @@ class CommandServer:
                 await trio.sleep(_PAYMENT_POLL_SECONDS)
         if command is None:
             return _answer_unknown(request)
+        if isinstance(request, Open | StartStep | Signal | Interrupt):
+            await command.forbid_repeat()
         if isinstance(request, StreamRequest):
             return await self._handle_stream_request(command, request)
         if isinstance(request, StepRequest):
