@@ -42,13 +42,14 @@ _SHARED_HOLD_MS = 1_000
 CONNECT_TIMEOUT_SECONDS = 30.0
 BILLING_TIMEOUT_SECONDS = 10.0
 _WITHHELD_POLLS_MAX = 60
+FORGOTTEN_REMEDY = "its log is gone, and so are any files that you have not fetched; run it again"
 
 
 class CommandForgotten(SellerFailed):
     """The seller no longer has a command, so its results will never come."""
 
     def __init__(self, seller: Seller) -> None:
-        super().__init__(seller.name, "it no longer has this command")
+        super().__init__(seller.name, "it no longer has this command", FORGOTTEN_REMEDY)
 
 
 def encode_purchase(

@@ -54,7 +54,7 @@ from protocols.economy.operations.tasks import CancelTask
 
 JOBS_MAX = 10_000
 """The most jobs that are kept for the owner and for each API token, beside those with open
-tasks."""
+tasks or unread results."""
 RETENTION_MS = 30 * 24 * 3_600_000
 CANCELLABLE_STAGES = ("queued", "bid_commit", "bid_reveal", "lease")
 """Stages in which the committee lets a buyer cancel its task."""
@@ -74,6 +74,8 @@ class Jobs:
         """By job id: the function that cancels a job which the node itself runs, such as a graph.
         For these jobs `cancel` calls that function, instead of cancelling the tasks itself.
         """
+        self.keepers: list[Callable[[Job], bool]] = []
+        """Functions that say whether a job must stay at any age, as for its unread results."""
         self._jobs: dict[bytes, Job] = {}
         self._runs: dict[str, Job] = {}
         self._cancels_sent: dict[tuple[str, int], None] = {}
@@ -94,6 +96,11 @@ class Jobs:
         for job in list(self._jobs.values()):
             await self.settling.rewind(job, cut)
         await self._store.flush()
+
+    @property
+    def is_unreadable(self) -> bool:
+        """Whether the stored jobs are unknown, so that a missing one is not a forgotten one."""
+        return self._load_error is not None
 
     def list_alarms(self) -> list[str]:
         if self._load_error:
@@ -204,7 +211,8 @@ class Jobs:
         return job
 
     def _forget_old(self, grant: int | None, now_ms: int) -> None:
-        """Forget the jobs without open tasks that have not changed for RETENTION_MS.
+        """Forget the jobs without open tasks that have not changed for RETENTION_MS, unless one of
+        the `keepers` needs them.
 
         If the API token `grant` has JOBS_MAX such jobs, also forget the one that changed least
         recently. Jobs that their program has closed go first, since nobody will resume them.
@@ -213,6 +221,7 @@ class Jobs:
             job.record
             for job in self._jobs.values()
             if not (job.open or job.runs or job.turn.locked())
+            and not any(keeps(job) for keeps in self.keepers)
         ]
         idle = [record for record in idle if record.id not in self.cancellers]
         old = {record.id for record in idle if record.changed_ms < now_ms - RETENTION_MS}
@@ -275,6 +284,12 @@ class Jobs:
         """Complete the record of a command that release 0.4.0 has started."""
         if job.record.is_detached is None and job.record.id in self._jobs:
             job.record.is_detached = is_detached
+            self._store.put(job.record.id, job.record)
+
+    def note_output_read(self, job: Job) -> None:
+        """Unlike `save`, this leaves the time of the job's last change, which shows its end."""
+        if job.record.id in self._jobs:
+            job.record.is_output_read = True
             self._store.put(job.record.id, job.record)
 
     async def flush(self) -> None:

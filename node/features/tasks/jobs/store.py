@@ -8,6 +8,7 @@ duplicate of a slow task. A direct call goes straight to a seller, without a tas
 API token that began a job, or None for the owner.
 """
 
+import math
 import sqlite3
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -122,6 +123,8 @@ class JobRecord(msgspec.Struct):
     """An encoded copy of a detached sweep's record, for backups. Its fetch drops it."""
     inherited_inputs: bytes = b""
     """The encoded inputs that a sweep has taken from the jobs before it."""
+    is_output_read: bool = False
+    """Whether a client has read its single command's output to the end."""
 
     @property
     def total(self) -> int | None:
@@ -159,6 +162,10 @@ class Job:
     chain_reason: str = ""
     is_moving: bool = False
     """Whether its single command is between two sellers."""
+    client_requests: int = 0
+    """The requests of clients that its sellers have yet to answer."""
+    answered_s: float = -math.inf
+    """When a seller has last answered one, by trio's clock."""
 
     @property
     def awaits_start(self) -> bool:

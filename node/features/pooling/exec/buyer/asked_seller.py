@@ -19,10 +19,15 @@ _OUTAGE_SECONDS = 30.0
 
 
 class AskedSeller:
-    """One job's seller. `ask` and `ask_all` are for a thread of trio's. Methods raise Problem."""
+    """One job's seller. `ask` and `ask_all` are for a thread of trio's. Methods raise Problem.
 
-    def __init__(self, purchases: CommandPurchases, job: Job, peer: str) -> None:
-        self._purchases = purchases
+    If the requests are `for_client`, the depot answers those about results that it has collected.
+    """
+
+    def __init__(
+        self, purchases: CommandPurchases, job: Job, peer: str, *, for_client: bool = False
+    ) -> None:
+        self._send = purchases.forward_request if for_client else purchases.ask_seller
         self._job = job
         self.peer = peer
         self.key = parse_peer_id(peer)
@@ -43,7 +48,7 @@ class AskedSeller:
         deadline = trio.current_time() + _OUTAGE_SECONDS
         while True:
             try:
-                return await self._purchases.ask_seller(self.key, self._job, request)
+                return await self._send(self.key, self._job, request)
             except Problem as problem:
                 if problem.type != "seller-away" or trio.current_time() > deadline:
                     raise

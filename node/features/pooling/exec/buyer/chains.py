@@ -133,6 +133,7 @@ class Chains:
         is_local = len(sellers) == 1 and places == set(map(compute_peer_id, sellers))
         # A seller knows neither which jobs are unordered, nor how to read inputs.
         is_local &= not plan.unordered and (plan.source is None or plan.expects_same_inputs)
+        is_local &= not any(map(self._collector.may_be_only_here, predecessors))
         chain = self._chains[id_] = Chain(
             id_,
             former.number + 1 if former else 1,

@@ -2,7 +2,7 @@
 
 They are the results that it has collected from sellers, and the snapshots with which a waiting job
 can move. The depot answers a seller's requests for collected results, so `econode job fetch` works
-the same way while that seller is off. The seller keeps its copy until the results are fetched.
+the same way while that seller is off. The seller keeps its own copy for two weeks.
 
 Invariant: a `CollectedRun` is recorded only once all of its chunks are stored.
 """
@@ -42,6 +42,7 @@ _RESERVE_BYTES = 2 << 30
 _UNCLAIMED_SECONDS = 3_600.0
 """How long a deposit stays that no job has claimed yet."""
 _TIDY_SECONDS = 10.0
+_TAIL_BYTES = 64 << 10
 _to_thread = trio.to_thread.run_sync
 
 
@@ -51,12 +52,15 @@ class CollectedRun(msgspec.Struct, frozen=True):
     outcome: Outcome
     log: bytes
 
+    @property
+    def has_files(self) -> bool:
+        return bool(self.outcome.changes or self.outcome.leftovers.files)
+
 
 class NoRoom(OSError):
     def __init__(self) -> None:
-        super().__init__(
-            0, f"this node keeps at most {DEPOT_BYTES_MAX >> 30} GiB, and spares its disk"
-        )
+        limits = f"{DEPOT_BYTES_MAX >> 30} GiB, and leaves {_RESERVE_BYTES >> 30} GiB of its disk"
+        super().__init__(0, f"this node keeps at most {limits} free")
 
 
 class Depot:
@@ -116,12 +120,16 @@ class Depot:
         self.collected[job][run] = record
         self._records.put(("collected", job, run), record)
 
-    async def release(self, job: bytes) -> None:
-        """Drop a job's collected results."""
+    async def release(self, job: bytes, runs: Iterable[bytes] | None = None) -> None:
+        """Drop a job's collected results: all, or those of these runs."""
         recipes = set[bytes]()
-        for run, record in self.collected.pop(job, {}).items():
+        records = self.collected[job]
+        for run in records.keys() & (records if runs is None else runs):
+            record = records.pop(run)
             self._records.put(("collected", job, run), None)
             recipes |= {record.log, record.outcome.changes or b"", record.outcome.leftovers.files}
+        if not records:
+            del self.collected[job]
         with suppress(OSError):  # they then go within an hour
             await _to_thread(self.store.forget_use, recipes)
         self.tidy_soon()
@@ -162,16 +170,30 @@ class Depot:
                 return await _to_thread(messages.encode, Chunks(chunks), 1)
             if isinstance(request, Poll):
                 record = self.collected.get(job, {}).get(request.run)
-                if record and request.offset is not None:
+                if record:
                     return messages.encode(await _to_thread(self._poll, record, request.offset))
         return None
 
-    def _poll(self, record: CollectedRun, offset: int) -> Progress:
+    def _poll(self, record: CollectedRun, offset: int | None) -> Progress:
+        if offset is None:
+            return Progress(True, "", self._read_tail(record), record.outcome, revision=REVISION)
         parts = self._list_log_parts(record, offset)
         recipe, start = next(parts, (b"", 0))
         log = b"".join(self.store.get(split_keys(recipe)))[start:]
         is_last = next(parts, None) is None
         return Progress(True, "", log, record.outcome if is_last else None, revision=REVISION)
+
+    def _read_tail(self, record: CollectedRun) -> bytes:
+        """The last whole records of a log."""
+        parts = self.store.read_manifest(record.log)[-2:]  # the last one may be a single line
+        log = b"".join(self.store.get(split_keys(b"".join(part.recipe for part in parts))))
+        start = 0
+        for _, data in messages.split_log(log):
+            end = start + messages.LOG_HEAD.size + len(data)
+            if len(log) - end < _TAIL_BYTES:
+                break
+            start = end
+        return log[start:]
 
     def _list_log_parts(self, record: CollectedRun, offset: int) -> Iterator[tuple[bytes, int]]:
         """Yield the recipe of each part that reaches beyond `offset`, and the offset within it."""

@@ -14,6 +14,7 @@ Invariants:
 
 import signal
 import time
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from functools import partial
 from urllib.parse import parse_qs
@@ -29,6 +30,7 @@ from econode.formats.commands.messages import (
     WARE,
     Done,
     Fetched,
+    Forget,
     Interrupt,
     Order,
     Outcome,
@@ -75,6 +77,7 @@ _LOG_TIMEOUT_SECONDS = 3.0
 _NO_LIMIT_MS = 366 * 86_400_000
 """Stands for the longest time limit that the line can express, which is only 49 days."""
 _NOTED_REQUEST_BYTES_MAX = 100
+_PATH_REQUEST_BYTES_MAX = 8 << 10
 _WITHHELD_BYTES_MAX = 1_000
 _INTERRUPT_SECONDS = 120.0
 """A command that lives on for this long has survived Ctrl-C, as a debugger does."""
@@ -127,6 +130,8 @@ class CommandPurchases:
         self._purchases = node.services[Purchases]
         self._experience = node.services[Experience]
         self._depot = node.services[Depot]
+        self.on_forgotten: list[Callable[[str, bytes], Awaitable[None]]] = []
+        """Each gets a seller, and the path of a project that it has deleted on the owner's word."""
         self._asked_at: dict[bytes, float] = {}
         self._nursery: trio.Nursery | None = None
 
@@ -310,9 +315,32 @@ class CommandPurchases:
 
     async def forward_request(self, seller: bytes, job: Job, request: bytes) -> bytes:
         """Answer a client's request from the depot, or else by its seller. Raises Problem."""
-        if (collected := await self._depot.answer(job.record.id, request)) is not None:
-            return collected
-        return await self.ask_seller(seller, job, request)
+        if (response := await self._depot.answer(job.record.id, request)) is None:
+            job.client_requests += 1
+            try:
+                response = await self.ask_seller(seller, job, request)
+            finally:
+                job.client_requests -= 1
+                job.answered_s = trio.current_time()
+        if len(request) <= _PATH_REQUEST_BYTES_MAX:
+            with suppress(InvalidBytes):  # it is another request, or was refused
+                await self._note_response(seller, job, request, response)
+        return response
+
+    async def _note_response(self, seller: bytes, job: Job, request: bytes, data: bytes) -> None:
+        """Note what the depot need no longer keep. Raises InvalidBytes."""
+        asked: Poll | Forget = messages.decode(request, Poll | Forget)
+        record = job.record
+        if isinstance(asked, Forget):
+            if not asked.is_cache_only and messages.decode(data, Done).is_taken:
+                for listener in self.on_forgotten:
+                    await listener(compute_peer_id(seller), asked.path)
+        elif record.command and not record.is_output_read:
+            is_attended = not (record.is_detached or record.report.closed)  # its fetch follows
+            is_reading = asked.offset not in (None, OFFSET_PAST_LOG_END) and not is_attended
+            outcome = messages.decode(data, Progress).outcome if is_reading else None
+            if outcome is not None and not outcome.is_withdrawal:
+                self._jobs.note_output_read(job)
 
     async def ask_seller(self, seller: bytes, job: Job, request: bytes) -> bytes:
         if seller in self._node.avoided and _carries_files(request):
@@ -339,7 +367,7 @@ class CommandPurchases:
         return False
 
     async def read_log(self, prefix: str) -> CommandLog:
-        """Fetch the output of a job's command from its seller. Raises Problem."""
+        """Fetch the output of a job's command from the depot or its seller. Raises Problem."""
         job = self._jobs.get_own(prefix)
         if (command := job.record.command) is None:
             raise Problem("not-found", "only a single command has a log", status=404)
@@ -381,7 +409,7 @@ def _confine_request(data: bytes, cache: int) -> bytes:
         raise Problem("invalid-request", str(error)) from None
     if isinstance(request, Follow):  # it names other jobs, whose owner only `Chains` checks
         raise Problem("not-own-work", "only the node can pass on a job's files", status=403)
-    if not isinstance(request, messages.Forget):
+    if not isinstance(request, Forget):
         return data
     if not request.is_cache_only:
         raise Problem("not-own-work", "only the node's owner can forget a project", status=403)

@@ -52,7 +52,7 @@ class UploadedChains:
                 cause = shown.reason or "it was cancelled"
                 raise _refuse(f"{name} has not succeeded: {cause}", "run it again first")
             seller = command.seller
-            asked = AskedSeller(self._node.services[CommandPurchases], job, seller)
+            asked = AskedSeller(self._node.services[CommandPurchases], job, seller, for_client=True)
             poll = Poll(bytes.fromhex(command.run), OFFSET_PAST_LOG_END)
             if not (await asked.request(poll, Progress)).is_known:
                 detail = f"the files of {name} were downloaded, or its seller no longer has them"

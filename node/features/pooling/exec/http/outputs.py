@@ -7,7 +7,7 @@ from typing import Literal
 import trio
 
 from econode.exec import transfer
-from econode.exec.run.remote_command import BILLING_TIMEOUT_SECONDS
+from econode.exec.run.remote_command import BILLING_TIMEOUT_SECONDS, FORGOTTEN_REMEDY
 from econode.formats.commands import manifest, messages
 from econode.formats.commands.manifest import Entry, Kind, count_bytes
 from econode.formats.commands.messages import (
@@ -67,7 +67,7 @@ class CommandResults:
         if (command := job.record.command) is None:
             detail = "this job has not started a command at a seller, or has several inputs"
             raise Problem("not-found", detail, remedy="see GET /v1/jobs/ID", status=404)
-        return AskedSeller(self._purchases, job, command.seller), command
+        return AskedSeller(self._purchases, job, command.seller, for_client=True), command
 
     async def read_output(self, prefix: str, offset: int, waits: bool) -> CommandOutput:
         seller, command = self.find(prefix)
@@ -176,7 +176,8 @@ async def poll_paid(
     for _ in range(_WITHHELD_POLLS_MAX):
         progress = await seller.request(Poll(bytes.fromhex(command.run), offset, phase), Progress)
         if not progress.is_known:
-            raise Problem("not-found", "the seller does not have this command", status=404)
+            detail = "the seller does not have this command"
+            raise Problem("not-found", detail, remedy=FORGOTTEN_REMEDY, status=404)
         if not progress.is_withheld:
             return progress
         await trio.sleep(_POLL_SECONDS)
