@@ -1,6 +1,6 @@
 """Registers the parts of a node that handle the tasks that its user submits: the HTTP handlers, the
 exchange of task logs, and the background jobs that send decryption keys for inputs, count votes on
-results and explain failures."""
+results, keep unread results and explain failures."""
 
 from node.feature import Feature
 from node.features.tasks.tasks.agreements import TaskAgreements
@@ -11,6 +11,8 @@ from node.features.tasks.tasks.key_giver import KeyGiver
 from node.features.tasks.tasks.planner import TaskPlanner
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.run_times import RunTimes
+from node.features.tasks.tasks.unread import OpenedTasks, UnreadResults
+from node.features.tasks.tasks.unread_store import FILE as UNREAD_FILE
 from node.features.tasks.tasks.versions import make_lookup
 from node.features.tasks.tasks.vote_counter import Teller
 from node.replication.task_logs import TaskLogs
@@ -18,7 +20,7 @@ from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 FEATURE = Feature(
     handlers=TaskHandlers,
-    per_node=(RunReports, lambda node: node.services[RunReports].links, make_lookup),
+    per_node=(RunReports, lambda node: node.services[RunReports].links, make_lookup, UnreadResults),
     per_committee=(
         KeyGiver,
         TaskAgreements,
@@ -26,8 +28,11 @@ FEATURE = Feature(
         RunTimes,
         Hurrier,
         TaskPlanner,
+        OpenedTasks,
         lambda place: Failures(place, place.services[RunReports]),
     ),
     messages={WantTaskLog: TaskLogs, GiveTaskLog: TaskLogs},
+    databases=(UNREAD_FILE,),
+    on_cut={UNREAD_FILE: "a task of the ledger takes precedence, and replaces one with its id"},
     works_light=True,
 )

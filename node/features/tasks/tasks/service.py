@@ -39,6 +39,7 @@ from node.features.tasks.tasks.pacing import (
 from node.features.tasks.tasks.run_times import RunTimes
 from node.features.tasks.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
 from node.features.tasks.tasks.specs import choose_for, list_budget_notes, list_notes, make_specs
+from node.features.tasks.tasks.unread import UnreadResults, fetch_output
 from node.features.tasks.tasks.versions import list_capability_names, pin_versions
 from node.features.tasks.tasks.waits import Waits
 from node.grants.makers import check_agent_reaches, check_tasks
@@ -46,8 +47,6 @@ from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
 from node.problem import Problem, ambiguous
-from node.replication.blob_store import BlobAbsent, StoreFull
-from node.replication.blobs import BlobUnavailable
 from node.replication.receipts import NotHeld
 from node.schemas import service
 from node.schemas.refusals import explain_reason
@@ -63,7 +62,6 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 
 _ITEMS_PER_CHECKPOINT = 256
-RESULT_SECONDS_MAX = 60.0
 
 
 class TaskService:
@@ -78,6 +76,7 @@ class TaskService:
         self._committee = place.id
         self._failures = place.services[Failures]
         self._jobs = place.services[Jobs]
+        self._unread = place.services[UnreadResults]
         self._waits = Waits(
             place.chain, place.node.logs.directory, self._failures.get_cached_explanation
         )
@@ -322,9 +321,12 @@ class TaskService:
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:
         not-found, ambiguous, no-result (not yet, or failed)."""
-        output = await self._get_output(*await self._find_item(prefix))
+        row, number = await self._find_item(prefix)
+        output = await self._get_output(row, number)
         if output is None:
             raise explain_no_result(await self.task(prefix))
+        if number is None or row.items == 1:  # one item of a pack leaves the others unread
+            self._unread.note_read(self._committee, row.task)
         return output
 
     def _check_party(self, row: TaskRow) -> None:
@@ -344,27 +346,11 @@ class TaskService:
     async def _fetch_output(self, row: TaskRow) -> bytes:
         node = self._node
         assert row.output is not None
-        keys = [row.holders[i : i + 32] for i in range(0, len(row.holders), 32)]
-        holders = [key for key in keys if key != node.key.public]
-        reason = "none delivered it in time"
-        with trio.move_on_after(RESULT_SECONDS_MAX):
-            try:
-                data = await node.blobs.fetch_with_untrusted_size(
-                    row.output, row.output_bytes, holders
-                )
-                if row.requester == node.key.public:
-                    node.blobs.store.store.keep(row.output)
-                    return node.seals.open_own(data) or data
-                return data
-            except (BlobUnavailable, BlobAbsent, StoreFull) as error:
-                reason = str(error)
-        holder_names = ", ".join(map(compute_peer_id, holders)) or "nobody: this node held it"
-        raise Problem(
-            "result-unavailable",
-            f"the task's result cannot be fetched: {reason}. Asked: {holder_names}",
-            remedy="see `econode peers`: are they connected?",
-            status=503,
-        )
+        if row.requester != node.key.public:
+            return await fetch_output(node, row)
+        data = await self._unread.read(self._committee, row)
+        node.blobs.store.store.keep(row.output)
+        return node.seals.open_own(data) or data
 
     async def _find_own_task(self, prefix: str) -> tuple[TaskRow, Task]:
         """Find an open task that this account may accept or cancel.
@@ -418,6 +404,7 @@ class TaskService:
         prefix, _ = split_id(prefix)
         await self._node.ledger.flush()
         rows = await self._node.ledger.find_tasks(self._committee, prefix)
+        rows = rows or await self._unread.find_rows(self._committee, prefix)
         if not rows:
             state = await self._node.ledger.get_begin(self._committee)
             begin = None if state is None else state.position
