@@ -307,7 +307,10 @@ class AsyncMemory:
         return await self._request_space("POST", "/joined", address=address, name=self._space)
 
     async def leave(self) -> None:
-        """Erase this node's copy of the space."""
+        """Erase this node's copy of the space.
+
+        Unless other members confirm that they have all of its notes, it stays as `NAME-left`.
+        """
         await self._request_space("DELETE", "/joined")
 
     async def allow(

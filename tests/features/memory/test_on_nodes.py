@@ -120,6 +120,28 @@ def test_anybody_follows_a_public_space(own_network, clients):
     assert refusal(follower.status) == "not-found"
 
 
+def test_notes_that_exist_nowhere_else_outlast_leaving(own_network, clients):
+    def list_names(client):
+        names = (x["name"] for x in client.ask("GET", "/v1/spaces")["spaces"])
+        return [name for name in names if name.startswith("depot")]
+
+    keeper, writer, *_ = share(own_network, clients, "depot", ["writer"])
+    address = keeper.status()["address"]
+    writer.remember("handed over")
+    writer.leave()
+    assert (list_names(clients[1]), list_texts(keeper)) == ([], ["handed over"])
+
+    left = own_network.nodes[0].econode("space", "leave", "depot").out
+    assert "stay here as depot-left" in left
+    copy = clients[0].memory("depot-left")
+    assert (list_names(clients[0]), list_texts(copy)) == (["depot-left"], ["handed over"])
+    assert refusal(copy.remember, "more") == "not-a-writer"
+    keeper.join(address)
+    writer.join(address)
+    wait_until(lambda: list_texts(writer) == ["handed over"], "the note returns to its author")
+    assert list_names(clients[0]) == ["depot"]
+
+
 def test_a_checked_result_is_a_proven_source_and_an_episode(own_network, clients):
     keeper, other, *_ = share(own_network, clients, "facts", ["writer"])
     result = wait_until(lambda: _count(clients[0]), "somebody sells the capability")

@@ -195,3 +195,24 @@ async def test_an_index_of_other_terms_is_renewed_at_the_start(rig, monkeypatch)
     rig.stop()
     await rig.start()
     assert [x.row for x in rig.memory.store.tables.index.search(space.id, "lodz", 9)] == [1, 2]
+
+
+async def test_a_left_copy_outlasts_a_restart_serves_nobody_and_can_be_erased(rig):
+    rig.node.services = {service.Memory: rig.memory}
+    rig.streams.can_reach.return_value = False
+    await rig.keep("lab", SPACE, [ME, EVE])
+    draft = writer.Draft(Note(bytes(16), 0, "only here"))
+    await rig.memory.write(rig.memory.find("lab"), [draft], 0, 0, b"")
+    assert await Keeper(rig.node).leave_space(rig.memory.find("lab")) == "lab-left"
+    rig.stop()
+    await rig.start()
+    rig.node.services = {service.Memory: rig.memory}
+    rig.streams.can_reach.return_value = True
+    rig.streams.send.reset_mock()
+    await rig.memory.tick()
+    await rig.take(EVE, schema.encode(m.SpaceWantEntries(SPACE, b"")))
+    assert rig.streams.send.call_count == 0
+    copy = rig.memory.find("lab-left")
+    assert not service._may_open(Mock(is_kept=True), copy)
+    assert await Keeper(rig.node).leave_space(copy) is None
+    assert rig.memory.store.tables.all("SELECT * FROM bodies") == []

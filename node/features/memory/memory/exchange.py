@@ -107,7 +107,7 @@ class Exchange:
     def tick(self, now: float, reachable: Collection[bytes]) -> Outgoing:
         """Return the announcements and requests that are due. Call this about once a second, and
         after each write."""
-        spaces = [space for space in self._tables.spaces.values() if not space.is_private]
+        spaces = [space for space in self._tables.spaces.values() if space.is_replicated]
         self._sync_states = {space.number: self._get_sync_state(space) for space in spaces}
         outgoing: Outgoing = []
         for space in spaces:
@@ -122,7 +122,7 @@ class Exchange:
         """Handle a peer's message, and return the messages to send. A peer without access gets no
         answer, whether or not this node holds the space. Raises InvalidBytes."""
         space = self._tables.spaces.get(message.space)
-        if space is None or space.is_private:
+        if space is None or not space.is_replicated:
             return []
         answer: m.SpaceMessage | None = None
         if not space.is_current:
@@ -163,8 +163,8 @@ class Exchange:
     def count_copies(
         self, space: HeldSpace, log: logs.Log, reachable: Collection[bytes]
     ) -> tuple[int, Outgoing]:
-        """Count the other members that have confirmed that they hold all entries of `log`, which is
-        this node's own. Also returns messages that ask the remaining reachable members to confirm.
+        """Count the other members that have confirmed that they hold all entries of `log`.
+        Also returns messages that ask the remaining reachable members to confirm.
         """
         confirmations = self._get_sync_state(space).confirmations
         holders = {
@@ -404,6 +404,8 @@ class Exchange:
         return True
 
     def _has_whole_log(self, space: HeldSpace, id_: bytes, length: int) -> bool:
+        if space.is_leaving:  # two members that leave at once must not rely on each other
+            return False
         log = logs.find_log(self._tables, space, id_)
         if log is None or min(log.length, log.writes) < length:
             return False

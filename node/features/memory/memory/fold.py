@@ -185,7 +185,22 @@ def _recompute_batch(
         tables.index.remove(space.id, to_unindex)
     if to_index:
         _index(tables, space, to_index, decoded)
+    _rescue_own(tables, space, forgotten)
     erase(tables, space, forgotten)
+
+
+def _rescue_own(tables: Tables, space: HeldSpace, forgotten: list[int]) -> None:
+    """Set aside those of these notes that this account has written, and only others forgotten."""
+    if forgotten:
+        tables.all(
+            f"INSERT INTO rescued SELECT ?1, data FROM {NOTES} CROSS JOIN bodies b ON b.row = n.row"
+            " WHERE n.row IN (SELECT value FROM json_each(?2)) AND l.author = ?3"
+            f" AND document IS NULL AND NOT EXISTS (SELECT 1 FROM {MARKS} AND m.kind = 'forget'"
+            " AND w.author = ?3) ORDER BY n.row",
+            space.name,
+            json.dumps(forgotten),
+            tables.key.public,
+        )
 
 
 def _index(tables: Tables, space: HeldSpace, rows: list[int], decoded: dict[int, Note]) -> None:

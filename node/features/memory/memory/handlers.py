@@ -316,11 +316,15 @@ class MemoryHandlers(Handlers):
 
     @handles(routes.LEAVE)
     async def _leave(self, space: SpaceQuery) -> Response:
-        """Erase this node's copy of a space, and describe it as it was. The roster stays."""
+        """Leave a space, and describe it as it was. The roster stays.
+
+        This node's copy is erased once other members have all of its notes. Else it is `kept_as`
+        another name; leaving that one erases it.
+        """
         local_space = self._memory.find(space)
-        before = await self._describe(local_space)
-        await self._keeper.leave_space(local_space)
-        return before
+        before = await self._keeper.describe(local_space)
+        kept_as = await self._keeper.leave_space(local_space)
+        return answer(msgspec.structs.replace(before, kept_as=kept_as))
 
     @handles(routes.SET_ROLE)
     async def _set_role(self, request: Request, space: SpaceQuery) -> Response:

@@ -17,6 +17,7 @@ from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
 from node.features.memory.memory import finder, fold, logs, schemas, writer
+from node.features.memory.memory.local_spaces import add_suffix, choose_name
 from node.features.memory.memory.service import Memory, render_address
 from node.features.memory.memory.tables import HeldSpace, Tables
 from node.light.following import refuse_light
@@ -61,7 +62,7 @@ class Keeper:
             for space in self._memory.list_spaces()
             if space.keeper == self._me and space.roster
         ]
-        own_spaces = [space for space in own_spaces if not space.is_private]
+        own_spaces = [space for space in own_spaces if space.is_replicated]
         if not own_spaces:
             return
         books = self._node.main.chain.state.books
@@ -91,6 +92,7 @@ class Keeper:
                     f" or free the name: econode cell delete {SPACE_CELL_PREFIX}{request.name}",
                     status=409,
                 )
+            self._check_no_copy(request.name)
             space = await self._ensure_local_space(self._me, request.name, request.name)
             quota = (rosters.NOTES_DEFAULT, rosters.BYTES_DEFAULT)
             first_roster = Roster(
@@ -121,10 +123,34 @@ class Keeper:
             await self._memory.wait_caught_up(space)
         return space
 
-    async def leave_space(self, space: HeldSpace) -> None:
-        _check_shared(space)
+    async def leave_space(self, space: HeldSpace) -> str | None:
+        """Erase a space here, unless it may have notes that exist nowhere else. Returns the name
+        of the copy that then stays."""
+        was_left = space.is_left
+        is_copy = was_left or space.is_for_forgotten
+        if not is_copy:
+            _check_shared(space)
         async with self._lock:
-            await self._store.run(Tables.drop_space, space)
+            is_gone = self._store.get_tables().spaces.get(space.id) is not space
+            if is_gone or space.is_left != was_left:  # a repeated request must not erase the copy
+                raise not_found("space", space.name, "this node has just left it")
+            space.is_leaving = True
+            try:
+                if is_copy or await self._memory.hand_over(space):
+                    await self._store.run(Tables.drop_space, space)
+                    return None
+                await self._store.run(_keep_copy, space)
+                return space.name
+            finally:
+                space.is_leaving = False
+
+    def _check_no_copy(self, title: str) -> None:
+        """A new space would get the id of the one that was left, and publish its notes."""
+        for space in self._store.get_tables().spaces.values():
+            if space.is_left and (space.keeper, space.title) == (self._me, title):
+                detail = f"this node keeps the notes of an earlier space {title!r} as {space.name}"
+                remedy = f"choose another name, or erase them: econode space leave {space.name}"
+                raise Problem("name-taken", detail, remedy=remedy, status=409)
 
     async def change(self, request: schemas.SpaceOrder) -> HeldSpace:
         space = self._memory.find(request.name)
@@ -170,18 +196,23 @@ class Keeper:
     async def _ensure_local_space(self, keeper: bytes, title: str, name: str) -> HeldSpace:
         id_ = rosters.compute_space_id(self._node.genesis.compute_origin(), keeper, title)
         spaces = self._store.get_tables().spaces
-        if id_ in spaces and not spaces[id_].is_private:
-            return spaces[id_]
-        if id_ in spaces or any(space.name == name for space in spaces.values()):
+        known = spaces.get(id_)
+        if known and known.is_replicated:
+            return known
+        others = (space for space in spaces.values() if space is not known)
+        if (known and known.is_private) or any(space.name == name for space in others):
             raise Problem(
                 "name-taken",
                 f"this node has another space called {name!r}",
                 remedy="choose another name; `econode space join` takes it as --as NAME",
                 status=409,
             )
-        if sum(not space.is_private for space in spaces.values()) >= SPACES_MAX:
+        if sum(space.is_replicated for space in spaces.values()) >= SPACES_MAX:
             detail = f"this node holds {SPACES_MAX} shared spaces, which is the limit"
             raise Problem("too-many-spaces", detail, remedy="leave one", status=409)
+        if known:  # the notes of its copy now reach the other members
+            await self._store.run(Tables.set_left, known, False, name)
+            return known
         return await self._store.run(Tables.add_space, id_, name, keeper, title)
 
     async def _wait_for_roster(self, space: HeldSpace) -> None:
@@ -235,7 +266,14 @@ class Keeper:
         await self._memory.tick()
 
 
+def _keep_copy(tables: Tables, space: HeldSpace) -> None:
+    tables.set_left(space, True, choose_name(tables, add_suffix(space.name, "left")))
+
+
 def _check_shared(space: HeldSpace) -> None:
+    if space.is_left:
+        remedy = f"join it again: econode space join {render_address(space)}"
+        raise Problem("invalid-request", f"this node has left {space.title}", remedy=remedy)
     if space.is_private:
         detail = f"the space {space.name} belongs to this node alone, and always exists"
         raise Problem("invalid-request", detail, remedy="create another: econode space new NAME")
@@ -282,4 +320,5 @@ def _describe(tables: Tables, space: HeldSpace, connected: set[bytes]) -> schema
         bytes_max=min(roster.bytes_max, tables.bytes_max) if roster else 0,
         keep_ms=(roster.keep_ms or None) if roster else None,
         members=members,
+        left=space.is_left,
     )

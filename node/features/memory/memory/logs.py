@@ -55,6 +55,13 @@ def list_log_lengths(tables: Tables, space: HeldSpace, author: bytes) -> list[Cu
     return [Cut(log.id, log.length) for log in map(Log._make, rows)]
 
 
+def list_with_bodies(tables: Tables, space: HeldSpace) -> list[Log]:
+    """The valid part of each log of which this node holds a body that counts."""
+    has_body = "EXISTS (SELECT 1 FROM notes WHERE log = number AND is_held AND is_counted)"
+    rows = tables.all(f"{_SELECT_LOGS} AND {has_body}", space.number)
+    return [log._replace(length=min(log.length, log.writes)) for log in map(Log._make, rows)]
+
+
 def list_heads(tables: Tables, space: HeldSpace) -> list[LogHead]:
     rows = tables.all(
         "SELECT id, min(length, writes), coalesce(digest, ?), fork IS NOT NULL AND length < writes"

@@ -189,6 +189,7 @@ class Space(Answer, frozen=True):
     has arrived, and for an account outside it. `current`: the roster here is the one that the
     committee records. `missing` counts bodies that have yet to arrive. `notes_max` and `bytes_max`
     hold for each account. Notes that nobody marked useful expire after `keep_ms`, if that is set.
+    A space that is `left` is a read-only copy. The response to leaving names it as `kept_as`.
     """
 
     name: str
@@ -205,6 +206,8 @@ class Space(Answer, frozen=True):
     bytes_max: int
     keep_ms: int | None
     members: tuple[SpaceMember, ...]
+    left: bool = False
+    kept_as: str | None = None
 
 
 class Spaces(Answer, frozen=True):

@@ -7,7 +7,6 @@ file, so that no trace of erased notes remains.
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import count
 from typing import Any
 
 import trio
@@ -17,6 +16,7 @@ from identity.keys import compute_peer_id
 from node.feature import Cut
 from node.features.memory.memory import finder, fold, logs, writer
 from node.features.memory.memory.exchange import Exchange, Outgoing
+from node.features.memory.memory.local_spaces import file_rescued, open_local
 from node.features.memory.memory.schemas import AGENTS, PRIVATE, WAIT_MS, NotesWritten
 from node.features.memory.memory.sources import Sources
 from node.features.memory.memory.store import Store
@@ -34,9 +34,6 @@ from protocols.memory.roster import (
     MEMBER_ROLES,
     SPACE_CELL_PREFIX,
     WRITING_ROLES,
-    Roster,
-    RosterMember,
-    compute_space_id,
 )
 
 TICK_SECONDS = 0.5
@@ -59,7 +56,8 @@ request later.
 _ASK_COPIES_SECONDS = 0.02
 _CAUGHT_UP_SECONDS = 0.02
 _SUCCESSOR_SECONDS = 2.0
-_UNLIMITED = 1 << 50
+_HAND_OVER_SECONDS = 20.0
+_HAND_OVER_LOG_MS = 5_000
 _WINDOW_BYTES = 1 << 20
 
 
@@ -82,7 +80,7 @@ class Memory:
         await self.store.open(self._node.key, self._node.config.storage.memory_bytes_max)
         with suppress(Problem):  # an alarm reports it
             self._exchange = await self.store.run(Exchange, self.sources.verify_citation)
-            await self.store.run(_open_local, self._node.genesis.compute_origin(), PRIVATE, PRIVATE)
+            await self.store.run(open_local, self._node.genesis.compute_origin(), PRIVATE, PRIVATE)
             await self._renew_index()
 
     async def rewind(self, cut: Cut) -> None:
@@ -101,7 +99,7 @@ class Memory:
             await nursery.start(self._streams.run)
             nursery.start_soon(self._run_maintenance)
             while True:
-                if not all(space.is_private for space in self.list_spaces()):
+                if any(space.is_replicated for space in self.list_spaces()):
                     with suppress(Problem):
                         await self.tick()
                 self._node.dial(FEATURE, self._list_partners())
@@ -143,13 +141,14 @@ class Memory:
             spaces = self.store.get_tables().spaces.values()
             if not any(space.title == AGENTS_TITLE for space in spaces):
                 origin = self._node.genesis.compute_origin()
-                await self.store.run(_open_local, origin, AGENTS_TITLE, AGENTS)
+                await self.store.run(open_local, origin, AGENTS_TITLE, AGENTS)
 
     def find(self, name: str) -> HeldSpace:
         """The space with this name or address, if the request's API token may use it."""
         self.store.get_tables()
         for space in self.list_spaces():
-            if name == space.name or ("/" in name and name == render_address(space)):
+            has_address = "/" in name and not space.is_left
+            if name == space.name or (has_address and name == render_address(space)):
                 self._refresh_roster_digest(space)
                 return space
         asker = ASKER.get()
@@ -207,6 +206,21 @@ class Memory:
         if log is None:
             return 0
         return await self._wait_replicated(space, log, copies, wait_ms)
+
+    async def hand_over(self, space: HeldSpace) -> bool:
+        """Wait until other members confirm that they hold all notes that this node has of a space.
+        False if they have not done so in time."""
+        held = await self.store.run(logs.list_with_bodies, space)
+        others = (key for key in space.members if key != self._me and space.may_read(key))
+        if held and not (space.may_read(self._me) and any(map(self.is_connected, others))):
+            return False
+        with trio.move_on_after(_HAND_OVER_SECONDS):
+            await self.tick()
+            for log in held:
+                if not await self._wait_replicated(space, log, 1, _HAND_OVER_LOG_MS):
+                    return False
+            return True
+        return False
 
     async def _wait_replicated(
         self, space: HeldSpace, log: logs.Log, copies: int, wait_ms: int
@@ -341,7 +355,7 @@ class Memory:
     def _list_partners(self) -> list[bytes]:
         """The peers to connect to, by priority: keepers first, then each space's members in key
         order, starting after this node's key, so that the members of a large space form a ring."""
-        spaces = [space for space in self.list_spaces() if not space.is_private]
+        spaces = [space for space in self.list_spaces() if space.is_replicated]
         priorities = dict.fromkeys((space.keeper for space in spaces), -1)
         for space in spaces:
             members = [key for key, member in space.members.items() if member.role in MEMBER_ROLES]
@@ -369,6 +383,9 @@ class Memory:
                     await self.store.run(
                         writer.expire, space, read_clock_ms(), applies_default_expiry
                     )
+            with suppress(Problem):  # a warning or an alarm reports it
+                origin = self._node.genesis.compute_origin()
+                await self.store.run(file_rescued, origin, read_clock_ms())
             began = trio.current_time()
             has_tried_scrub = True
             with suppress(Problem):  # an alarm reports it; the retry waits for the usual pause
@@ -404,6 +421,8 @@ def make_lookup(node: NodeContext) -> SpaceLookup:
 
 
 def _may_open(grant: Grant, space: HeldSpace) -> bool:
+    if space.is_left or space.is_for_forgotten:  # a token must not find what was taken from it
+        return False
     return (grant.is_kept and space.name != PRIVATE) or _name_for_tokens(space) in grant.spaces
 
 
@@ -436,20 +455,3 @@ def _scrub_if_due(tables: Tables, also_expired: bool) -> bool:
         tables.scrub()
         tables.put_setting("should_scrub", 0)
     return bool(is_due)
-
-
-def _open_local(tables: Tables, network: bytes, title: str, name: str) -> None:
-    """Make a space that never leaves this node, unless it exists. A taken name gets a number."""
-    me = tables.key.public
-    id_ = compute_space_id(network, me, title)
-    spaces = tables.spaces.values()
-    if not any(space.is_private and space.title == title for space in spaces):
-        taken = {space.name for space in spaces}
-        if name in taken:
-            name = next(free for n in count(2) if (free := f"{name}-{n}") not in taken)
-        roster = Roster(
-            id_, bytes(16), False, _UNLIMITED, _UNLIMITED, 0, (RosterMember(me, "editor"),)
-        )
-        with tables.change():
-            space = tables.add_space(id_, name, me, title)
-            fold.adopt_roster(tables, space, schema.encode(roster))

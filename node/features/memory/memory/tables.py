@@ -34,6 +34,8 @@ VERSION = 2
 TOUCHED_MAX = 10_000
 AGENTS_TITLE = "local:agents"
 """The title of the agents' space. No user can give it, so no release can share that space."""
+FORGOTTEN_PREFIX = "local:forgotten:"
+"""Begins the title of a space with this account's notes that an editor has forgotten."""
 IN_LIST = "IN (SELECT value FROM json_each(?))"
 MISSING = "is_counted AND NOT is_held AND NOT is_erased"
 """SQL: whether a note's body has yet to arrive."""
@@ -106,6 +108,10 @@ FOLDER = (
 _LATER_ADDITIONS = (
     # The API token that wrote a note of this node.
     "CREATE TABLE IF NOT EXISTS makers (row INTEGER PRIMARY KEY, token INTEGER NOT NULL)",
+    # The spaces that this node has left, and keeps since no other member had all of their notes.
+    "CREATE TABLE IF NOT EXISTS left_spaces (space INTEGER PRIMARY KEY)",
+    # This account's notes that an editor has just forgotten, each with the name of its space.
+    "CREATE TABLE IF NOT EXISTS rescued (name TEXT NOT NULL, data BLOB NOT NULL)",
     "CREATE INDEX IF NOT EXISTS notes_live_by_time ON notes (space, written_ms) WHERE is_live",
     f"""CREATE INDEX IF NOT EXISTS notes_live_by_folder ON notes (space, {FOLDER})
         WHERE is_live AND key IS NOT NULL""",
@@ -141,11 +147,23 @@ class HeldSpace:
     """
     changes: int = 0
     """How many rows were ever put into `touched`."""
+    is_leaving: bool = False
+    """Whether this node is handing its notes over. It then writes none, and vouches for none."""
+    is_left: bool = False
+    """Whether it is only a read-only copy for the owner, which is no longer replicated."""
+
+    @property
+    def is_for_forgotten(self) -> bool:
+        return self.title.startswith(FORGOTTEN_PREFIX)
+
+    @property
+    def is_replicated(self) -> bool:
+        return not (self.is_private or self.is_left)
 
     @property
     def is_private(self) -> bool:
         """Whether its notes never leave this node."""
-        return self.name == PRIVATE or self.title == AGENTS_TITLE
+        return self.name == PRIVATE or self.title == AGENTS_TITLE or self.is_for_forgotten
 
     @property
     def is_current(self) -> bool:
@@ -213,9 +231,12 @@ class Tables:
 
     def _read_spaces(self) -> None:
         spaces = {}
+        left = set(self.column("SELECT space FROM left_spaces"))
         for *columns, roster in self.all("SELECT * FROM spaces"):
             space_id = columns[1]
             space = self.spaces.get(space_id) or HeldSpace(*columns)
+            space.name = columns[2]
+            space.is_left = space.number in left
             if roster is None:
                 space.roster = None
                 space.members = {}
@@ -274,6 +295,16 @@ class Tables:
         self._read_spaces()
         return self.spaces[id_]
 
+    def set_left(self, space: HeldSpace, is_left: bool, name: str) -> None:
+        """Turn a space into a copy that is not replicated, or back, and rename it."""
+        with self.change():
+            self.all("UPDATE spaces SET name = ? WHERE number = ?", name, space.number)
+            self.all("DELETE FROM left_spaces WHERE space = ?", space.number)
+            if is_left:
+                self.all("INSERT INTO left_spaces VALUES (?)", space.number)
+        space.version += 1
+        self._read_spaces()
+
     def drop_space(self, space: HeldSpace) -> None:
         with self.change():
             self.index.drop(space.id)
@@ -285,6 +316,7 @@ class Tables:
                 self.all(f"DELETE FROM {table} WHERE {condition}", space.number)
             for table in ("notes", "marks", "successors", "logs", "regards", "proposals"):
                 self.all(f"DELETE FROM {table} WHERE space = ?", space.number)
+            self.all("DELETE FROM left_spaces WHERE space = ?", space.number)
             self.all("DELETE FROM spaces WHERE number = ?", space.number)
             self.put_setting("must_scrub", 1)
         space.version += 1

@@ -316,8 +316,16 @@ def _mark(
 
 
 def _open_writable_log(tables: Tables, space: HeldSpace, now_ms: int) -> logs.Log:
-    if tables.spaces.get(space.id) is not space:
+    if tables.spaces.get(space.id) is not space or space.is_leaving:
         raise not_found("space", space.name, "this node has just left it")
+    if space.is_left:
+        raise Problem(
+            "not-a-writer",
+            f"{space.name} is the read-only copy of a space that this node has left",
+            remedy="join it again: econode space join"
+            f" {compute_peer_id(space.keeper)}/{space.title}",
+            status=409,
+        )
     role = space.get_role(tables.key.public)
     if role not in WRITING_ROLES:
         me = compute_peer_id(tables.key.public)

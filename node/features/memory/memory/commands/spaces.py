@@ -17,6 +17,7 @@ from node.commands.common import (
     render_table,
     show,
 )
+from node.commands.copying import complete_commands
 from node.commands.reading import read_owned, read_peer
 
 if TYPE_CHECKING:
@@ -106,6 +107,9 @@ def _join(
 def _leave(name: _Name, home: HomeOption = None, json: JsonOption = False) -> None:
     """Erase this node's copy of a space. The other members keep theirs.
 
+    Unless they confirm that they have all of its notes, it stays here as NAME-left. Leave that one
+    to erase it.
+
     \b
     Example:
       econode space leave lab
@@ -114,7 +118,11 @@ def _leave(name: _Name, home: HomeOption = None, json: JsonOption = False) -> No
 
     with open_client(home) as client:
         left = client.call(routes.LEAVE, space=name)
-    show(left, json, lambda: [f"left {left.address}"])
+    lines = [f"erased {left.name}" if left.left or not left.address else f"left {left.address}"]
+    if left.kept_as:
+        lines.append(f"some notes may exist nowhere else, so they stay here as {left.kept_as}")
+        lines.append(complete_commands(f"to erase them: econode space leave {left.kept_as}"))
+    show(left, json, lambda: lines)
 
 
 @app.command("list")
@@ -131,7 +139,14 @@ def _list(home: HomeOption = None, json: JsonOption = False) -> None:
         listing = client.call_pages(routes.SPACES, "spaces")
     columns = ("name", "kind", "role", "notes", "conflicts", "address")
     rows = [
-        (space.name, space.kind, space.role, space.notes, space.conflicts, space.address)
+        (
+            space.name,
+            "left" if space.left else space.kind,
+            space.role,
+            space.notes,
+            space.conflicts,
+            space.address,
+        )
         for space in listing.spaces
     ]
     show(listing, json, lambda: render_table(columns, rows))
