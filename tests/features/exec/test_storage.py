@@ -3,11 +3,14 @@
 import os
 import random
 import sqlite3
+import threading
 from collections import defaultdict
 from contextlib import closing
 from types import SimpleNamespace
 
 import pytest
+import trio
+from trio.testing import wait_all_tasks_blocked
 
 from econode.folders import chunking
 from econode.folders.chunking import cut_bytes
@@ -22,6 +25,7 @@ from node.features.pooling.runs.selling import Sales
 from node.features.pooling.runs.store import RunStore
 from node.folders.surroundings import create_surroundings
 from node.home.config import Config, Storage
+from node.native import folders
 
 MB = 1_000_000
 
@@ -92,3 +96,32 @@ def test_files_from_outside_the_project_stay_if_a_newer_release_wrote_the_store(
     space.collect_leftovers(run)
     assert (home / "model.pt").exists()
     assert not run.record.leftovers.lost
+
+
+async def test_other_commands_go_on_while_a_forgotten_project_is_removed(tmp_path, monkeypatch):
+    space = storage.Space(tmp_path, BuyerRuns())
+    _, keys = store_folder(space)
+    async with space.borrow_checkout(b"/p") as checkout:
+        checkout.prepare({})
+    remove, begun, may_end, ended = folders.remove, trio.Event(), threading.Event(), []
+
+    def remove_slowly(folder):
+        trio.from_thread.run_sync(begun.set)
+        may_end.wait()
+        remove(folder)
+
+    async def forget():
+        ended.append(await space.forget(b"/p"))
+
+    monkeypatch.setattr(folders, "remove", remove_slowly)
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(forget)
+        await begun.wait()
+        nursery.start_soon(forget)
+        await wait_all_tasks_blocked()
+        meanwhile = space.lock.locked(), list(ended)
+        may_end.set()
+    assert (meanwhile, ended) == ((False, []), [True, True])
+    assert not checkout.folder.exists()
+    assert all(space.store.flag_lacking(keys))
+    space.store.close()

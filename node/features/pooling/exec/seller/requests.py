@@ -158,11 +158,10 @@ class CommandServer:
     async def _forget(self, buyer: bytes, request: Forget) -> Done:
         if (space := self._storage.spaces.get(buyer)) is None:
             return Done()
-        async with space.lock:
-            if request.is_cache_only:
-                await space.caches.clear(request.path, request.cache)
-                return Done()
-            return Done(await space.forget(request.path))
+        if request.is_cache_only:
+            await space.caches.clear(request.path, request.cache)
+            return Done()
+        return Done(await space.forget(request.path))
 
     async def _describe(self, buyer: bytes, probe: Probe) -> Done:
         rights = self._node.services[ContainerRights]

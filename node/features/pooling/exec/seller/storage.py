@@ -84,6 +84,8 @@ class Space:
         self.supplying = trio.Lock()
         self.lock = trio.Lock()
         self.accepting = trio.Lock()
+        self._forgetting = trio.Lock()
+        """A repeated request must not report a deletion that is still under way."""
         self.offered: tuple[bytes, ...] = ()
         """The latest manifests that the buyer has begun to send."""
         self.last_used_at = time.time()
@@ -249,31 +251,47 @@ class Space:
                 await self._drop_command(id_)
 
     async def _drop_command(self, id_: bytes) -> None:
-        if command := self.commands.remove(id_):
-            command.delete_record()
-            await _to_thread(folders.remove, command.folder)
-            if command.checkout is not None:
-                await _to_thread(folders.remove, command.checkout.folder)
+        for folder in self._detach_command(id_):
+            await _to_thread(folders.remove, folder)
+
+    def _detach_command(self, id_: bytes) -> list[Path]:
+        """Delete a command's record. Returns its folders, which the caller removes."""
+        if (command := self.commands.remove(id_)) is None:
+            return []
+        command.delete_record()
+        return [command.folder, *([command.checkout.folder] if command.checkout else [])]
 
     async def forget(self, path: bytes) -> bool:
-        """Delete all of one project. False if that must be repeated, as files are being stored."""
+        """Delete all of one project. False if that must be repeated, as files are being stored.
+
+        Removing folders can take minutes, so the buyer's other commands get the lock meanwhile.
+        """
+        async with self._forgetting:
+            async with self.lock:
+                unused = self._detach_project(path)
+            for folder in unused:
+                await _to_thread(folders.remove, folder)
+            await self.caches.clear(path)
+            await self.trim_included(0)
+            async with self.lock:
+                self._drop_shared()
+                # Chunks belong to no project, so all go that no other project's command names.
+                records = [command.record for command in self.commands.values()]
+                needed = self._list_needed().union(*(x.list_inputs() for x in records))
+                await _to_thread(self._evict_systems, inf, {x.included for x in records})
+                return await _to_thread(self.store.evict, inf, needed)
+
+    def _detach_project(self, path: bytes) -> list[Path]:
+        """Give up a project's commands and all idle checkouts, and return their folders."""
         own = {id_: x for id_, x in self.commands.items() if x.record.path == path}
         if not all(command.state.is_over for command in own.values()):
             raise OSError(0, "a command of this project still runs; wait for it, or cancel it")
         recipes = {recipe for command in own.values() for recipe in command.record.list_inputs()}
         self.offered = tuple(recipe for recipe in self.offered if recipe not in recipes)
-        for id_ in own:
-            await self._drop_command(id_)
-        await self.caches.clear(path)
-        await self._drop_copies()
-        # Chunks belong to no project, so all go that no other project's command names.
-        needed = self._list_needed().union(
-            *(x.record.list_inputs() for x in self.commands.values())
-        )
-        await _to_thread(
-            self._evict_systems, inf, {x.record.included for x in self.commands.values()}
-        )
-        return await _to_thread(self.store.evict, inf, needed)
+        self.end_layout()
+        unused = [checkout.folder for _, checkout in self.idle_checkouts]
+        self.idle_checkouts.clear()
+        return unused + [folder for id_ in own for folder in self._detach_command(id_)]
 
     async def evict_systems(self, unused_s: float) -> None:
         """Delete the buyer's systems that no command has used for `unused_s`, or still needs."""
@@ -308,6 +326,10 @@ class Space:
         self.end_layout()
         await self.trim_checkouts(0)
         await self.trim_included(0)
+        self._drop_shared()
+
+    def _drop_shared(self) -> None:
+        """Delete the files that running commands would share, and the manifests in memory."""
         if all(command.record.outcome for command in self.commands.values()):
             folders.empty(self.folder / "shared")
             self.shared_bytes = 0
