@@ -8,6 +8,7 @@ from econode.machine.syncing import write_atomic
 from identity.keys import PrivateKey, compute_peer_id
 from node.home.config_file import render_config
 from node.home.folder import Home
+from node.home.key_copy import note_key_copied
 from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
 
@@ -55,6 +56,7 @@ def write_home(
     """Write all that a node needs to start. `tables` are appended to its config.toml."""
     home.make_folder()
     home.write_key(key, None)
+    note_key_copied(home)  # such a key is worth nothing, so its owner needs no reminder
     home.write_token()
     home.write_genesis(genesis)
     config = render_config({("network", "listen"): (address,), **(settings or {})})

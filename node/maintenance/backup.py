@@ -13,7 +13,7 @@ import sqlite3
 import tempfile
 import time
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from fnmatch import fnmatch
 from hashlib import sha256
 from pathlib import Path
@@ -23,6 +23,7 @@ from identity.errors import EconodeError
 from node.client.unanswered import FOLDER as UNANSWERED_FOLDER
 from node.client.unanswered import Unanswered
 from node.home.folder import Home
+from node.home.key_copy import note_key_copied
 from node.home.names import CLAIMED_NAMES_FILE
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
@@ -112,7 +113,11 @@ def write_backup(
             writer.finish(_make_manifest(home, Path(folder), writer))
     except sqlite3.Error as error:
         raise _explain_failure(home.path, describe(error, home.ledger_path)) from None
-    return target, _verify_written(target, progress)
+    manifest = _verify_written(target, progress)
+    if with_key and not target.resolve().is_relative_to(home.path.resolve()):
+        with suppress(OSError):  # the home may be read-only, and the reminder then goes on
+            note_key_copied(home)
+    return target, manifest
 
 
 def _verify_written(target: Path, progress: Progress) -> Manifest:

@@ -17,6 +17,7 @@ import msgspec
 
 from identity.errors import EconodeError
 from node.feature import load_features
+from node.home import key_copy
 from node.text.files import explain_binary, explain_change
 
 MANIFEST = "manifest.json"
@@ -25,6 +26,7 @@ SMALL_PARTS = {
     "config.toml": 256 * 1024,
     "genesis.json": 4 << 20,
     "node.key": 64 * 1024,
+    key_copy.FILE: key_copy.FILE_BYTES_MAX,
     "ask.toml": 256 * 1024,
     **{name: size for feature in load_features() for name, size in feature.files.items()},
     "api.token": 64 * 1024,

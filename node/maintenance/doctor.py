@@ -22,6 +22,7 @@ import msgspec
 
 from identity.errors import EconodeError
 from node.features.ledger.recovery.record import read_record
+from node.home import key_copy
 from node.home.addresses import check_address
 from node.home.config import Config
 from node.home.config_file import list_missing, load_config
@@ -118,6 +119,12 @@ def check_home(home: Home) -> Iterator[Finding]:
             "node.key cannot be replaced: the node's key file is read-only",
             remedy,
         )
+
+
+def check_key_copy(home: Home) -> Iterator[Finding]:
+    """A home that has never run has no credits yet, and cannot be backed up."""
+    if home.has_history() and key_copy.lacks_key_copy(home):
+        yield Finding("key", "warn", key_copy.REMINDER, key_copy.REMEDY)
 
 
 def check_config(home: Home) -> Iterator[Finding]:

@@ -26,6 +26,7 @@ from node.maintenance.doctor import (
     check_disk,
     check_genesis,
     check_home,
+    check_key_copy,
     check_versions,
     is_locked,
     read_config,
@@ -248,6 +249,7 @@ def check_market(home: Home) -> Iterator[Finding]:
 
 CHECKS: tuple[tuple[str, Check], ...] = (
     ("permissions", check_home),
+    ("key", check_key_copy),
     ("config", check_config),
     ("containers", check_containers),
     ("genesis", check_genesis),

@@ -30,6 +30,7 @@ from node.features.joining.seats.file import FILE as SEATS_FILE
 from node.features.ledger.recovery.record import read_record, write_record
 from node.features.pooling.sharing.unconfirmed import mark_unconfirmed
 from node.home.folder import HOME_MODE, Home, read_genesis
+from node.home.key_copy import note_key_copied
 from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
@@ -72,6 +73,7 @@ def restore_backup(
         manifest = _unpack(source, new_home.path, progress)
         _check_parts(new_home, manifest, source)
         _install_key(new_home, manifest, key)
+        note_key_copied(new_home)
         _prepare_vote_log(new_home, manifest, votes_are_current)
         if not votes_are_current:
             stop_own_work(new_home)

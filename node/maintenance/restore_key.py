@@ -16,6 +16,7 @@ from node.features.ledger.recovery.genesis import fetch_genesis
 from node.home.addresses import check_dialable, parse_identity
 from node.home.config_file import render_config
 from node.home.folder import Home, read_genesis
+from node.home.key_copy import note_key_copied
 from node.maintenance.restore import copy_key, open_new_home
 from protocols.genesis import Genesis
 
@@ -29,6 +30,7 @@ def restore_key(home: Home, key: Path, source: str | Path) -> Genesis:
     """
     with open_new_home(home) as new_home:
         copy_key(key, new_home)
+        note_key_copied(new_home)
         settings: dict[tuple[str, str], object] = {}
         if isinstance(source, Path):
             genesis = read_genesis(source)

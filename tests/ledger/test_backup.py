@@ -27,6 +27,7 @@ from node.feature import load_features
 from node.features.extras.actors.store import ActorStore
 from node.features.extras.hooks.store import HookStore
 from node.grants.store import GrantStore
+from node.home import key_copy
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.ledger import funding_notes
@@ -39,6 +40,7 @@ from node.maintenance.backup import (
     write_backup,
 )
 from node.maintenance.backup_file import Manifest, verify_backup
+from node.maintenance.doctor import check_key_copy
 from node.maintenance.restore import restore_backup
 from node.problem import Problem
 from node.replication.blob_store import BlobStore
@@ -184,6 +186,7 @@ def test_the_mark_goes_where_the_core_says_so(backup: Path, tmp_path: Path) -> N
 
 
 def test_keys_and_blobs_are_in_it_only_where_asked_for(home: Home, tmp_path: Path) -> None:
+    (home.path / key_copy.FILE).unlink(missing_ok=True)  # an earlier backup may have left it
     path, manifest = make(home, tmp_path)
     assert path.parent == tmp_path
     parts = ["config.toml", "genesis.json", "votes.sqlite3", "ledger.sqlite3"]
@@ -204,6 +207,16 @@ def test_keys_and_blobs_are_in_it_only_where_asked_for(home: Home, tmp_path: Pat
     assert restore(path, tmp_path / "new", key=home.key_path).load_peer_id() == manifest.peer_id
     with pytest.raises(Problem, match="never overwrites"):
         make(home, path)
+
+
+def test_doctor_asks_for_a_copy_of_the_key_until_one_is_made(home: Home, tmp_path: Path) -> None:
+    (home.path / key_copy.FILE).unlink(missing_ok=True)
+    without_key, _ = make(home, tmp_path / "plain")
+    (finding,) = check_key_copy(home)
+    assert (finding.level, "--with-key" in finding.remedy) == ("warn", True)
+    assert not list(check_key_copy(restore(without_key, tmp_path / "new", key=home.key_path)))
+    make(home, tmp_path / "whole", with_key=True)
+    assert not list(check_key_copy(home))
 
 
 def test_a_damaged_file_is_refused_and_leaves_nothing(backup: Path, tmp_path: Path) -> None:

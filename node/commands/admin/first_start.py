@@ -54,6 +54,7 @@ def _install_key(home: Home, text: str) -> None:
     from econode.machine.syncing import write_atomic
     from identity import keys
     from identity.errors import InvalidKey
+    from node.home.key_copy import note_key_copied
     from node.machine.files import PRIVATE_MODE
     from node.problem import Problem
 
@@ -65,6 +66,7 @@ def _install_key(home: Home, text: str) -> None:
         raise Problem("invalid-key", str(error), where=where, remedy=remedy) from None
     if not home.key_path.exists():
         write_atomic(home.key_path, text.encode(), mode=PRIVATE_MODE)
+        note_key_copied(home)
     elif home.load_public_key() != public:
         raise Problem(
             "other-key",

@@ -22,6 +22,7 @@ from node.commands.naming import name_peers_in
 from node.features.tasks.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
+    from node.home.folder import Home
     from node.schemas.service import ModelNames, OwnTrade, Reliance, Status, Trading
 
 _MEASURE_SECONDS = 0.5
@@ -67,6 +68,7 @@ def status(
         # One alarm only repeats the rows on trading.
         repeated = f"{state.trading.reason}; {state.trading.remedy}" if state.trading else ""
         rows += [(label, text) for label, text in _list_troubles(state) if text != repeated]
+        rows += _list_key_reminder(open_home(home))
         rows.append(("details", complete_commands("econode status --all")))
     else:
         if work and shows_all:
@@ -77,8 +79,16 @@ def status(
             pool, _ = work
             rows += short_status.list_command_rows(pool) + queue_rows
         rows += _list_details(state, open_home(home).path)
-        rows += _list_troubles(state)
+        rows += _list_key_reminder(open_home(home)) + _list_troubles(state)
     show(state, json, lambda: render_pairs(rows))
+
+
+def _list_key_reminder(home: Home) -> list[tuple[str, str]]:
+    from node.home import key_copy
+
+    if not key_copy.lacks_key_copy(home):
+        return []
+    return [("key", complete_commands(f"save a copy: {key_copy.REMEDY}"))]
 
 
 def _list_troubles(state: Status) -> list[tuple[str, str]]:
