@@ -289,7 +289,10 @@ class BlockingMemory:
         return finish(self._node.join(keeper))
 
     def leave(self) -> None:
-        """Erase this node's copy of the space."""
+        """Erase this node's copy of the space.
+
+        Unless other members confirm that they have all of its notes, it stays as `NAME-left`.
+        """
         finish(self._node.leave())
 
     def allow(

@@ -695,8 +695,8 @@ class Space(TypedDict):
     `name` is its name on this node; others join it by `address`. `role` is null until the roster
     has arrived, and for an account outside it. `current`: the roster here is the one that the
     committee records. `missing` counts bodies that have yet to arrive. `notes_max` and `bytes_max`
-    hold for each account. Notes that nobody marked useful expire after `keep_ms`, if that is
-    set."""
+    hold for each account. Notes that nobody marked useful expire after `keep_ms`, if that is set. A
+    space that is `left` is a read-only copy. The response to leaving names it as `kept_as`."""
 
     name: str
     address: str | None
@@ -712,6 +712,8 @@ class Space(TypedDict):
     bytes_max: int
     keep_ms: int | None
     members: list[SpaceMember]
+    left: bool
+    kept_as: str | None
 
 
 class OpenTab(TypedDict):

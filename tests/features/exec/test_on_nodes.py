@@ -412,10 +412,24 @@ def test_a_detached_commands_files_come_while_it_runs_and_after_a_crash(lab, use
     lab.wait("buyer", has_logged("input"), "get the log")
     script = "echo x >> n.txt; wc -l < n.txt; [ $(wc -l < n.txt) = 2 ] || sleep 999"
     retried = user.sh(script, "--detach", "--retry", "--cores", "1")[0].strip()
+    script = "cat; ls . ~/.cache; touch half ~/.cache/half; printf waits; "
+    script += "until [ -e go ]; do sleep .1; done; rm go half; echo 42 >answer.csv"
+    anew = user.sh(script, "--detach", "--cores", "1", given=b"given\n")[0].strip()
     queued = user.sh("cat", "--detach", "--cores", "4", given=b"kept")[0].strip()
     wait_until(lambda: user.type("job", "logs", retried)[0], "the first start", 60)
+    wait_until(lambda: "waits" in user.type("job", "logs", anew)[0], "its first start", 60)
+    first_start = user.type("job", "logs", anew)[0]
+    user.type("job", "shell", job, "--", "true")  # so it cannot simply be repeated
     lab.nodes["seller"].kill()
     lab.start("seller")
+    wait_until(lambda: "".join(user.type("job", "logs", anew)).count("waits") == 2, "anew", 60)
+    (half,) = lab.folder.glob("seller/commands/*/checkouts/*/half")
+    half.with_name("go").touch()
+    out, errors = user.type("job", "logs", anew, "-f")
+    assert (out, out.startswith("given\n"), "half" in out) == (first_start, True, False)
+    assert f"{first_start}\neconode: the seller's node has restarted" in errors
+    user.type("job", "fetch", anew)
+    assert (user.folder / "answer.csv").read_text() == "42\n"
     assert [user.type("job", "logs", x, "-f")[0] for x in (retried, queued)] == ["1\n2\n", "kept"]
     assert user.type("job", "logs", job, "-f", code=1)[0] == "begun\nended\ninput"
     user.type("job", "fetch", job)

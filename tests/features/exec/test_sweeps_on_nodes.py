@@ -1,6 +1,7 @@
 """`exec --each` with two sellers of two cores. In CI, the job `lab` runs a detached sweep."""
 
 import json
+import re
 import shutil
 from contextlib import closing
 
@@ -49,6 +50,17 @@ def detach(user, script, names, *options):
 def show(user, job, *fields):
     shown = json.loads(user.type("job", "show", job, "--json")[0])
     return [shown[field] for field in fields]
+
+
+def await_collection(night, user, job, count):
+    """The node locks its database, so the keys of the records are looked for in the files."""
+    key = b"collected" + re.escape(bytes.fromhex(show(user, job, "id")[0])) + b"(.{16})"
+
+    def count_runs():
+        files = night.lab.folder.glob("buyer/commands/runs.sqlite3*")
+        return len({run for x in files for run in re.findall(key, x.read_bytes(), re.DOTALL)})
+
+    wait_until(lambda: count_runs() >= count, "the collection of its results", 60)
 
 
 def test_inputs_move_to_the_free_seller_and_each_is_delivered_once(night, user, gates):
@@ -178,6 +190,41 @@ def test_retry_repeats_an_input_after_a_sellers_crash(night, user, gates):
     night.switch_on("one")
     user.type("job", "wait", job)
     assert user.type("job", "logs", job)[0] == "start c\n" * 2
+
+
+@pytest.mark.full
+def test_an_input_and_a_follower_begin_anew_from_their_own_files(night, user, gates):
+    on = "--on", night.lab.peer_ids["one"]
+    first = start(user, "echo 1 >first.csv", *on)
+    script = f"test ! -e half.csv && touch half.csv && {SCRIPT}; test -e first.csv"
+    sweep = detach(user, script, ["anew"], "--after", first, *on)
+    wait_until(lambda: gates.list_waiting("anew"), "its start", 60)
+    night.switch_off("one")
+    night.switch_on("one")
+    wait_until(lambda: gates.count_starts("anew") == {"anew": 2}, "its second start", 60)
+    wait_until(lambda: gates.open("anew") or show(user, sweep, "done") == [1], "its end", 60)
+    assert user.type("job", "logs", sweep)[0] == "start anew\n"
+    user.type("job", "fetch", sweep)
+    assert (user.folder / "anew.txt").read_text() == "ok\n"
+
+
+@pytest.mark.full
+def test_a_single_commands_results_are_used_while_its_seller_is_off(night, user):
+    ids = night.lab.peer_ids
+    job = start(user, "echo log; echo 42 >answer.csv", "--on", ids["two"])
+    user.type("job", "wait", job)
+    await_collection(night, user, job, 1)
+    night.switch_off("two")
+    try:
+        follower = start(user, "cp answer.csv copy.csv", "--after", job, "--on", ids["one"])
+        user.type("job", "wait", follower)
+        assert night.ask("buyer", f"/v1/jobs/{job}/changes")["ended"]
+        user.type("job", "fetch", follower)
+        assert user.type("job", "logs", job)[0] == "log\n"
+    finally:
+        night.switch_on("two")
+        night.lab.wait_trading("two")
+    assert [(user.folder / x).read_text() for x in ("answer.csv", "copy.csv")] == ["42\n"] * 2
 
 
 @pytest.mark.full
@@ -321,15 +368,10 @@ def test_a_follower_names_a_failure_and_a_token_follows_only_its_own_jobs(night,
 
 @pytest.mark.full
 def test_collected_results_come_while_their_seller_is_off(night, user):
-    script = "echo log $0; seq -f $0%g 99999 >$0.txt"  # equal files would be stored once
+    script = "echo log $0; seq -f $0%g 99999 >$0.txt"
     job = detach(user, script, "ab", "--on", night.lab.peer_ids["two"])
     user.type("job", "wait", job)
-    depot = night.lab.folder / "buyer/commands"
-
-    def count_bytes():
-        return sum(x.stat().st_size for x in (*depot.glob("depot*"), *depot.glob("depot*/*")))
-
-    wait_until(lambda: count_bytes() > 1_370_000, "them", 60)
+    await_collection(night, user, job, 2)
     wait_until(lambda: user.type("job", "logs", job)[0].count("log") == 2, "the logs", 60)
     night.switch_off("two")
     try:

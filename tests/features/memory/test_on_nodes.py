@@ -117,9 +117,10 @@ def test_anybody_follows_a_public_space(own_network, clients):
     changes.close()
     assert refusal(keeper.remember, "x", copies=1) == "invalid-request"
     follower.leave()
-    assert refusal(follower.status) == "not-found"
+    assert refusal(follower.status) == refusal(clients[3].memory("news-left").status) == "not-found"
 
 
+@pytest.mark.full
 def test_notes_that_exist_nowhere_else_outlast_leaving(own_network, clients):
     def list_names(client):
         names = (x["name"] for x in client.ask("GET", "/v1/spaces")["spaces"])

@@ -8,7 +8,7 @@ import pytest
 
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import WAITING_MAX
-from econode.formats.commands.states import RunState
+from econode.formats.commands.states import FRESH_STARTS_MAX, RunState
 from node.features.calls.calls import stored_calls
 from node.features.calls.calls.buyer import Buyer
 from node.features.calls.calls.seller import Seller
@@ -80,6 +80,20 @@ async def test_through_crashes_none_is_lost_or_starts_twice_unasked(
     assert lab.read_signed("alice") == lab.read_signed("m1") == prices
     assert all(lab.get_run(number).is_paid() for number in range(1, 6))
     assert lab.sales._sales == {}
+
+
+async def test_an_isolated_run_begins_anew_a_few_times_unless_its_buyer_has_reached_it(
+    lab, autojump_clock
+):
+    lab.is_isolated = True
+    for number in (1, 2):
+        await lab.detach(number, 999, 1)
+    await lab.get_run(2).forbid_repeat()
+    for _ in range(FRESH_STARTS_MAX + 1):
+        await lab.crash("m1", 1)
+        await pass_time(5)
+    assert lab.starts == {1: FRESH_STARTS_MAX, 2: 1}
+    assert [(await lab.collect(number))[0].is_lost for number in (1, 2)] == [True, True]
 
 
 async def test_a_restart_hands_out_no_unpaid_result(lab, autojump_clock):

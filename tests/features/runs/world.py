@@ -77,6 +77,7 @@ class Runner(StoredWare):
         run, plan = attempt.run, self._lab.plans[sale.call.id]
         attempt.time_limit_s = plan.limit_s
         await attempt.turn.wait_until_thawed()
+        run.record.is_isolated = self._lab.is_isolated
         await run.record_start()
         self._lab.starts[run.id[0]] += 1
         with attempt.control(Processes(attempt.turn, plan.threads, self._lab.signals)):
@@ -87,6 +88,7 @@ class Runner(StoredWare):
 
 class Lab(Story):
     jobs = CORES
+    is_isolated = False
 
     def __init__(self, seed, folder, nursery, rate=100):
         self.rates, self.plans, self.signals, self.obstacle = Rates(0, 0, rate), {}, [], None
