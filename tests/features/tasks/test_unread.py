@@ -114,5 +114,6 @@ def test_a_real_node_prints_a_result_that_all_others_have_forgotten(own_network)
     with closing(sqlite3.connect(buyer.home.ledger_path)) as ledger, ledger:
         ledger.execute("DELETE FROM tasks")
     buyer.start()
+    own_network.wait_equal()
     printed = buyer.econode("task", "result", task[:8])
     assert printed.out.strip() == "495", printed.err

@@ -193,9 +193,11 @@ class UnreadResults:
         if row is not None and row.ended_ms is None:  # a restored ledger is still catching up
             self._due_at[key] = None
             return
-        is_hopeless = row and (row.ended_ms or 0) < read_clock_ms() - RETENTION_MS
-        if row is None or row.state != "settled" or (is_hopeless and key in self._failures):
+        if row is None or row.state != "settled" or row.output is None:
             self.note_read(*key)
+            return
+        if key in self._failures and (row.ended_ms or 0) < read_clock_ms() - RETENTION_MS:
+            self.note_read(*key)  # its holders have deleted it by now, so no warning helps
             return
         await self._require_room(row.output_bytes)
         data = await fetch_output(self._node, row)
