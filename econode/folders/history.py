@@ -30,13 +30,14 @@ LEFT_THERE_TOPIC = "left there"
 """The places whose held results the user does not need on this machine."""
 _TOKEN_MARK = " of token "
 _JOB_KEPT_SECONDS = 90 * 86_400
-_UNFETCHED_KEPT_SECONDS = 400 * 86_400
-"""A command may run for a year, and its seller keeps the results for two more weeks."""
+_ABANDONED_KEPT_SECONDS = 400 * 86_400
+"""A job that was given up may still be fetched. Other unfetched jobs stay, as their results do."""
 _EXPIRE = """
-DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ? AND (written_s < ? OR NOT EXISTS (
-    SELECT 1 FROM notes AS unfetched WHERE unfetched.topic = 'job unfetched' AND (
+DELETE FROM notes WHERE topic GLOB 'job *' AND written_s < ? AND NOT EXISTS (
+    SELECT 1 FROM notes AS unfetched WHERE unfetched.topic = 'job unfetched'
+    AND (notes.written_s >= ? OR CAST(unfetched.value AS TEXT) != 'abandoned') AND (
         notes.topic = unfetched.topic
-        OR notes.topic GLOB 'job ' || CAST(unfetched.key AS TEXT) || '*')))
+        OR notes.topic GLOB 'job ' || CAST(unfetched.key AS TEXT) || '*'))
 """
 
 
@@ -72,7 +73,7 @@ class History:
             self._path.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
             self._db = open_database(self._path, _FORMAT, timeout_s=60)
             with self._db:
-                ages = _JOB_KEPT_SECONDS, _UNFETCHED_KEPT_SECONDS
+                ages = _JOB_KEPT_SECONDS, _ABANDONED_KEPT_SECONDS
                 self._db.execute(_EXPIRE, [time.time() - age for age in ages])
 
     def own(self, topic: str) -> str:

@@ -56,6 +56,8 @@ _UNASKED = (Omission.SECRET,)
 
 MakeMeter = Callable[[int], Callable[[int], None]]
 """Gets the bytes that are about to be read. Returns a function that gets the size of each part."""
+VetSizes = Callable[[dict[bytes, int]], None]
+"""Gets the size of each file that is about to be read, and may raise Problem."""
 
 
 def show_nothing(_: int) -> Callable[[int], None]:
@@ -129,6 +131,7 @@ def scan_project(
     scope: Scope,
     make_meter: MakeMeter = show_nothing,
     recipient: Recipient | None = None,
+    vet_sizes: VetSizes = lambda _: None,
 ) -> Scan:
     """List and hash the files to send. Raises Problem.
 
@@ -138,6 +141,7 @@ def scan_project(
     for _ in range(_PASSES_MAX):
         scanner = Scanner(project, scope, recipient)
         scanner.list_all()
+        vet_sizes(scanner.map_unread_sizes())
         scan = scanner.read_all(make_meter)
         project.save_index(scan.entries, scan.included, scan.left)
         if scanner.vanished is None and not scanner.has_changed_folder():
@@ -204,6 +208,9 @@ class Scanner:
             self._prefix = b""
             for path in scope.list_outside_includes():
                 self._visit_include(path)
+
+    def map_unread_sizes(self) -> dict[bytes, int]:
+        return {file.path: file.status.st_size for file in self._unread}
 
     def read_all(self, make_meter: MakeMeter) -> Scan:
         new = (x for x in self._unread if not self._project.is_indexed(x.path, x.status))

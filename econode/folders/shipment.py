@@ -10,7 +10,14 @@ from econode.folders.baseline import Baseline, GitView, make_terms
 from econode.folders.continuing import Continuation, find_continuation
 from econode.folders.git_stand_in import StandIns, make_stand_ins
 from econode.folders.project import LocalChunks, Project
-from econode.folders.scanning import MakeMeter, Recipient, Scan, scan_project, show_nothing
+from econode.folders.scanning import (
+    MakeMeter,
+    Recipient,
+    Scan,
+    VetSizes,
+    scan_project,
+    show_nothing,
+)
 from econode.folders.scope import Scope
 from econode.formats.commands.manifest import Entry
 
@@ -62,13 +69,14 @@ def pack(
     git_view: GitView = GitView.NONE,
     recipient: Recipient | None = None,
     follower: str = "",
+    vet_sizes: VetSizes = lambda _: None,
 ) -> Shipment:
     """Scan a project for a job at `seller`; None stands for several machines.
 
     `follower` is that job, if it follows others. Raises Problem or OSError.
     """
     with project.history.lock_folder():  # else the scan could see half of a delivery
-        scan = scan_project(project, scope, make_meter, recipient)
+        scan = scan_project(project, scope, make_meter, recipient, vet_sizes)
         continuation = find_continuation(project, scan, seller)
         if follower:
             from econode.folders.following import add_unsent_results  # only `--after` needs it

@@ -52,7 +52,7 @@ def explain_delivery_errors(job: str) -> Iterator[None]:
         raise Problem("undelivered", detail, where=where, remedy=remedy) from None
     except Problem as problem:
         is_sellers = problem.type == "seller-failed"  # the user has nothing to correct
-        retry = f"none of your files is lost; to ask once more, run: econode job fetch {job}"
+        retry = f"to ask once more, run: econode job fetch {job}"
         advice = problem.texts.remedy or (retry if is_sellers else remedy)
         raise problem.reword(remedy=advice) from None
 

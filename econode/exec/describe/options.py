@@ -93,7 +93,7 @@ class Options:
     )
     may_retry: bool = option(
         False,
-        "Begin again after a partner's reboot or failure.",
+        "Continue from its files after a partner's reboot or failure.",
         SWITCH,
         cli="--retry",
         python="retry",

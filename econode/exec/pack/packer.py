@@ -20,9 +20,11 @@ from econode.exec.pack.question import Question
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import note_size
+from econode.exec.place.vetting import require_room
 from econode.folders.baseline import GitView, list_unfetched, note_abandoned
 from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.history import History
+from econode.folders.scanning import VetSizes
 from econode.folders.scope import Extra, ExtraKind, Scope
 from econode.folders.shipment import Shipment, pack
 from econode.formats.commands.messages import Done, Forget
@@ -98,7 +100,9 @@ class Packer:
         self._propose_packages(candidates)
         is_single = only_seller and self._options.each is None
         early_to = candidates[0] if is_single else None
-        scan = partial(self._scan, only_seller, git_view, early_to=early_to)
+        rooms = [] if runs_here else [each.terms.room_bytes for each in candidates]
+        vet_sizes = partial(require_room, rooms, self._options.each is not None)
+        scan = partial(self._scan, only_seller, git_view, early_to=early_to, vet_sizes=vet_sizes)
         shipment, candidates = self._ask(candidates, scan)
         if self._options.after:
             require_predecessors_files(shipment, self._job.short_id, chained_jobs)
@@ -130,6 +134,7 @@ class Packer:
         git_view: GitView,
         scope: Scope,
         early_to: Candidate | None = None,
+        vet_sizes: VetSizes = lambda _: None,
     ) -> Shipment:
         """The user must have agreed that `early_to` gets all of the scope."""
         project = self._job.open_project(scope.root)
@@ -146,6 +151,7 @@ class Packer:
             git_view,
             self._early,
             self._job.short_id if self._options.after else "",
+            vet_sizes,
         )
         if self._early is not None:
             self._early.end_scan()

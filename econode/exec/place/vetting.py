@@ -1,5 +1,7 @@
 """Decides from a bid and a probe's response whether a seller suits a command. It does no I/O."""
 
+import os
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from econode.exec.describe.options import Options
@@ -7,6 +9,8 @@ from econode.exec.display import format_bytes
 from econode.formats.commands.messages import Done
 from econode.formats.commands.revisions import REVISION_MIN, TOO_OLD
 from econode.machine.platforms import MACHINE
+from econode.problem import Problem
+from econode.project.ignoring import IGNORE_FILE
 from econode.project.target import Target
 from econode.schemas.commands import CommandBid
 from econode.text.memory_sizes import format_memory_size
@@ -68,6 +72,23 @@ def vet_room(options: Options, terms: Done, size: int) -> Objection | None:
         return None
     reason = f"it has room for {format_bytes(room)}, and the image has {format_bytes(size)}"
     return Objection(reason, "have its owner free the disk or raise [storage] command_bytes_max")
+
+
+def require_room(rooms: Sequence[int | None], is_sweep: bool, sizes: Mapping[bytes, int]) -> None:
+    """Refuse files for which no seller has room, before they are read. Raises Problem.
+
+    A sweep's files may be divided among its runs, so only the largest must fit.
+    """
+    if not (sizes and rooms) or None in rooms:
+        return
+    room = max(filter(None, rooms), default=0)
+    largest = max(sizes, key=sizes.__getitem__)
+    if (size := sizes[largest] if is_sweep else sum(sizes.values())) > room:
+        detail = f"the files have at least {format_bytes(size)}, and a partner has room for at most"
+        detail += f" {format_bytes(room)}; the largest has {format_bytes(sizes[largest])}"
+        remedy = f"name it in {IGNORE_FILE}, or have the partner's owner free the disk or raise"
+        remedy += " [storage] command_bytes_max"
+        raise Problem("too-large", detail, where=os.fsdecode(largest), remedy=remedy)
 
 
 def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:

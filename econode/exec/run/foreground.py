@@ -16,7 +16,7 @@ import msgspec
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
 from econode.exec.run.purchase import Purchase
-from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.exec.run.standard_input import forward_input
 from econode.folders.baseline import note_unfetched
 from econode.formats.commands.messages import Done, Interrupt, Outcome
@@ -72,7 +72,7 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
         if forwarder.interrupts:
             return None
         job.report_abandoned(problem.detail)
-        if problem.type != "seller-failed":
+        if problem.type != "seller-failed" or isinstance(problem, CommandForgotten):
             raise
         remedy = f"if it had begun, its files may still come: econode job fetch {job.short_id}"
         raise problem.reword(remedy=remedy) from None

@@ -74,6 +74,7 @@ def test_an_edit_waits_until_its_folder_can_be_written(user):
         done = sh(space, "cat data/a.csv other/a.csv moved/a.csv")
         assert done.stdout == "2\n2\n1\n"
         assert "changed on both sides: data." in done.summary.notes[0]
+        user.type("job", "fetch", space.job, "--leave", "data")
 
 
 def test_commits_come_home_as_a_bundle_and_change_nothing(user):

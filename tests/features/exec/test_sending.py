@@ -3,6 +3,8 @@
 import os
 import random
 import re
+from contextlib import nullcontext
+from functools import partial
 from types import SimpleNamespace
 
 import pytest
@@ -10,6 +12,7 @@ import pytest
 from econode.exec.describe.options import Options
 from econode.exec.pack.environment import _pack_site
 from econode.exec.pack.includes import read_time_zone
+from econode.exec.place.vetting import require_room
 from econode.folders.baseline import note_abandoned, note_unfetched
 from econode.folders.consent import Consent
 from econode.folders.scanning import scan_project
@@ -341,3 +344,21 @@ def test_folders_that_are_too_deep_refuse_the_run_until_they_are_ignored(tmp_pat
         assert trip.list_sent() == ["a.csv"]
     finally:
         shell(trip.home, "rm -r d")
+
+
+@pytest.mark.parametrize(
+    ("rooms", "is_sweep", "is_refused"),
+    [
+        ([1_500], False, True),
+        ([1_500], True, False),
+        ([999], True, True),
+        ([9, 2_000], False, False),
+    ],
+)
+def test_files_that_fit_no_seller_are_refused_unread(tmp_path, rooms, is_sweep, is_refused):
+    trip = Trip(tmp_path, "truncate -s 1000 a.dat b.dat")
+    root, reads = bytes(trip.home), []
+    vet = partial(require_room, rooms, is_sweep)
+    with pytest.raises(Problem, match="has room for") if is_refused else nullcontext():
+        scan_project(trip.open_project(root), Scope(root, root), lambda _: reads.append, None, vet)
+    assert sum(reads) == (0 if is_refused else 2_000)
