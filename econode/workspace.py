@@ -34,6 +34,7 @@ from econode.exec.run.ports import Forwarder
 from econode.exec.summary import Summary
 from econode.exec.workspaces.entrance import open_workspace_files
 from econode.exec.workspaces.step import Step, StepOptions
+from econode.exec.workspaces.step_variables import choose_for_step, find_terms
 from econode.formats.commands.messages import STDERR, STDOUT, Done, Interrupt
 from econode.formats.commands.steps import IDLE_SECONDS, INPUT_BYTES_MAX
 from econode.node import Node
@@ -97,6 +98,7 @@ class Workspace:
                 job = link.call(SHOW, prefix=self.job)
                 self._command = find_running(link, job)
                 self._files = open_workspace_files(link, job, opened)
+                self._terms = find_terms(link, job)
             except Problem as problem:
                 raise self._make_failure(problem) from None
             self._opened = opened.pop_all()
@@ -131,7 +133,8 @@ class Workspace:
             text: Whether the streams hold UTF-8 text instead of bytes. Default: False.
             timeout: Seconds after the step's start at which to kill it, and to raise
                 `subprocess.TimeoutExpired`. Default: no limit.
-            env: Further variables for this step. Default: none.
+            env: Further variables for this step. Default: none; unless the workspace has an `env`,
+                a step is then refused if its code names a variable that is set here.
 
         Returns:
             The exit code, the captured output, and the summary. Its `cost` is the workspace's.
@@ -143,8 +146,13 @@ class Workspace:
             raise ValueError("the workspace is closed")
         given = io.BytesIO(input.encode() if isinstance(input, str) else input or b"")
         read_input = partial(given.read, INPUT_BYTES_MAX) if input else None
-        options = StepOptions(read_argv(args, shell, env), env or {}, read_input)
+        argv = read_argv(args, shell, env)
         display = _StepDisplay(capture_output)
+        try:
+            variables = choose_for_step(self._terms, self._command.seller.peer, argv, env, display)
+        except Problem as problem:
+            raise self._make_failure(problem) from None
+        options = StepOptions(argv, variables, read_input)
         exit_code, has_timed_out = self._run_step(options, display, timeout)
         session.note_job(self._link, display)
         outputs = [bytes(x) for x in display.captured.values()] if display.captured else []

@@ -153,7 +153,7 @@ def make_start_request(
         return encode_start(_describe(given, argv=argv))
     if others := given.keys() - {"inside", "env"}:
         raise ValueError(f"a step has its job's partner, files and limits: omit `{min(others)}`")
-    return make_step_request(given["inside"], argv, given.get("env", {}))
+    return make_step_request(given["inside"], argv, given.get("env"))
 
 
 def make_workspace_request(idle_s: int, options: CommandOptions) -> dict[str, Any]:
@@ -181,7 +181,7 @@ def encode_start(options: Options) -> dict[str, Any]:
 
 
 def make_step_request(
-    job: str, argv: Sequence[str], variables: Mapping[str, str]
+    job: str, argv: Sequence[str], variables: Mapping[str, str] | None
 ) -> dict[str, Any]:
     return {"action": "step", "job": job, "argv": argv, "variables": variables}
 

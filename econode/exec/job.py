@@ -33,6 +33,8 @@ from econode.text.wording import flag
 if TYPE_CHECKING:
     from econode.folders.project import Project
 
+_DECLINED = ("not-confirmed", "unsent-variable")
+
 
 def get_token(job: JobShown) -> str:
     """The id of the token that began a job, as a project's history spells it."""
@@ -72,7 +74,8 @@ class OpenJob:
 
         if root not in self._projects:
             folder = os.fsdecode(root)
-            self._projects[root] = Project(folder, self.options.variables, self.consent.token)
+            sent_names = self.options.owners_variables
+            self._projects[root] = Project(folder, sent_names, self.consent.token)
         return self._projects[root]
 
     def rank_bids(self, ties: Ties) -> Ranking:
@@ -90,7 +93,7 @@ class OpenJob:
         try:
             yield
         except (KeyboardInterrupt, Problem, OSError) as error:
-            is_declined = isinstance(error, Problem) and error.type == "not-confirmed"
+            is_declined = isinstance(error, Problem) and error.type in _DECLINED
             with suppress(Problem):  # the first error is the one to report
                 if is_declined or isinstance(error, KeyboardInterrupt):
                     self.link.call(job_routes.CANCEL, prefix=self.link.job)

@@ -94,7 +94,8 @@ def _buy_at(
     sent = upload(job, packer, parcel)
     planned = chain.plan(sent.parcel.shipment, job.consent.typed) if chain else None
     purchase = buy(job, sent, follows=chain is not None)
-    return _Award(ranking, Cargo(sent.parcel.shipment, [sent.parcel]), purchase, planned)
+    sent_cargo = Cargo(sent.parcel.shipment, [sent.parcel], cargo.variables)
+    return _Award(ranking, sent_cargo, purchase, planned)
 
 
 def _wait_or_withdraw(

@@ -26,10 +26,8 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
         return _execute_sweep(options, link, consent, own)
     with closing(OpenJob(options, link, consent, 1)) as job:
         if options.forgets:
-            from econode.exec.deliver.erasure import forget_project
-
             with job.fail_on_error():
-                return forget_project(job)
+                return _forget(job)
         if options.is_checked:
             from econode.exec.checks.checked_command import run_checked
 
@@ -40,6 +38,17 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
             from econode.exec.single_command import run_single
         with _open_stages(job) as (placer, packer):
             return run_single(job, placer, packer)
+
+
+def _forget(job: OpenJob) -> int:
+    from econode.exec.deliver.erasure import forget_project
+    from econode.exec.pack.variables import forget_answers
+
+    known = job.consent.list_sellers()
+    try:
+        return forget_project(job)
+    finally:
+        forget_answers(job.consent.project, known - job.consent.list_sellers())
 
 
 def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMachine | None") -> int:

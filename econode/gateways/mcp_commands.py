@@ -168,7 +168,8 @@ class CommandTools:
             job.notes.append("this is the run of your last call, which has the files of that time")
         elif workspace or inside:
             chosen = {name: x for name, x in given.items() if x or type(x) is int}
-            begin = partial(self._start_step, command, inside, workspace, chosen)
+            chosen.pop("env", None)  # each step has its own
+            begin = partial(self._start_step, command, inside, workspace, chosen, given.get("env"))
             job = self._follow(_Followed(step=f"-{next(self._step_numbers)}"), begin)
         else:
             job = self._follow(_Followed(), partial(self._start, options))
@@ -193,8 +194,8 @@ class CommandTools:
         if given.get("detach") and (is_workspace or inside):
             remedy = "end the line with & instead"
             raise Error("invalid-request", "a step cannot be detached", remedy=remedy)
-        if inside and (is_workspace or any(given.values())):
-            remedy = "give only `command` and `inside`"
+        if inside and (is_workspace or any(given[name] for name in given if name != "env")):
+            remedy = "give only `command`, `inside` and `env`"
             raise Error("invalid-request", "a step has its job's container", remedy=remedy)
         if given.get("each") and not _USES_INPUT.search(line):
             remedy = "write {} where the input belongs"
@@ -228,6 +229,7 @@ class CommandTools:
         inside: str | None,
         workspace: bool | str,
         given: dict[str, Any],
+        variables: dict[str, str] | None,
         step: _Followed,
     ) -> AsyncCommand:
         if inside:
@@ -241,7 +243,7 @@ class CommandTools:
                     self._workspaces.drop_if_unused(lineage)
         step.id = job  # a step may wait long for its job's turn, and the agent needs an id
         step.is_settled.set()
-        return await self._spawn(make_step_request(job, ("sh", "-c", line), {}))
+        return await self._spawn(make_step_request(job, ("sh", "-c", line), variables))
 
     async def _open_workspace(
         self, lineage: Lineage, given: dict[str, Any], step: _Followed

@@ -98,6 +98,13 @@ def _read_assignments(texts: Sequence[str]) -> dict[str, str]:
     return variables
 
 
+def _read_names(texts: Sequence[str]) -> tuple[str, ...]:
+    for text in texts:
+        if not text or "=" in text:
+            raise ValueError(f"expected the name of a variable, got {text!r}")
+    return tuple(texts)
+
+
 def _suggest_variables(words: Sequence[str]) -> dict[str, str]:
     return {word.partition("=")[0]: "VALUE" for word in words}
 
@@ -137,7 +144,9 @@ SECONDS = count(1, 31_536_000, "In seconds.")
 MULTIPLE = Form(str, read=_read_bid)
 PORTS = Form(Sequence[str], read=_read_ports)
 ASSIGNMENTS = Form(Sequence[str], read=_read_assignments)
-VARIABLES = Form(Mapping[str, str], read=dict, suggest=_suggest_variables)
+VARIABLE_NAMES = Form(Sequence[str], read=_read_names)
+_ANSWERS = "Without it, a command is refused if its code names a variable that is set here."
+VARIABLES = Form(Mapping[str, str], read=dict, suggest=_suggest_variables, help=_ANSWERS)
 INPUTS = Form(str | Sequence[str], read=_read_inputs, help="A list gives the inputs themselves.")
 
 # The node reads these from any caller, so their parts have bounds too.

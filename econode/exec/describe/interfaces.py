@@ -36,6 +36,8 @@ def read_options(interface: Interface, given: Mapping[str, Any], **fixed: Any) -
                 values[field] = offered.form.read(value)
             except ValueError as error:
                 raise Problem("invalid-request", str(error), where=mention(field)) from None
+    if interface in (Interface.PYTHON, Interface.MCP):
+        values["has_explicit_variables"] = "variables" in values
     options = Options(interface=interface, **values, **fixed)
     if conflict := find_conflict(options):
         raise Problem("invalid-request", conflict)
@@ -61,6 +63,8 @@ def find_conflict(options: Options) -> Text:
     for field, effect, needed in PREREQUISITES:
         if is_set(options, field) and not is_set(options, needed):
             return mention(field) + f" {effect}: add " + mention(needed)
+    if both := options.variables.keys() & options.kept_variables:
+        return f"{min(both)} cannot both go and stay: leave out " + mention("kept_variables")
     if options.has_columns and not isinstance(options.each, str):
         return mention("has_columns") + " reads a table of inputs: name a file in " + flag("--each")
     return ""

@@ -25,6 +25,7 @@ _UPKEEP = Lacking("it is the owner's upkeep")
 _HAS_SUMMARY = Lacking("its results are data already")
 _AGENT_REPEATS = Lacking("the caller can cancel or repeat a command")
 _AGENT_LISTS = Lacking("an agent lists the inputs that it wants")
+_ENV_ANSWERS = Lacking("with `env`, even an empty one, all other variables stay")
 _EACH = flag("--each")
 
 
@@ -40,6 +41,8 @@ class Options:
     """The command with its launcher, if `argv` has lost one."""
     uses_entry_point: bool = True
     """False if `argv` is the image's own command, which begins with its entry point."""
+    has_explicit_variables: bool = False
+    """Whether a program has given `variables`, even empty ones. All others then stay at home."""
 
     on: str | None = option(
         None,
@@ -142,13 +145,23 @@ class Options:
     )
     variables: Mapping[str, str] = option(
         {},
-        "Send these environment variables. Your others stay here.",
+        "Send these environment variables.",
         forms.VARIABLES,
         cli=Offered("--env", forms.ASSIGNMENTS),
         python="env",
-        mcp=Lacking("a line of shell sets its own"),
+        mcp="env",
         http=Offered("env", forms.BOUNDED_VARIABLES, default={}),
         metavar="NAME[=VALUE]",
+    )
+    kept_variables: Sequence[str] = option(
+        (),
+        "Run without this variable of yours, although the code names it.",
+        forms.VARIABLE_NAMES,
+        cli="--no-env",
+        python=_ENV_ANSWERS,
+        mcp=_ENV_ANSWERS,
+        http=_NO_MACHINE,
+        metavar="NAME",
     )
     tools: Sequence[str] = option(
         (),
@@ -333,6 +346,12 @@ class Options:
         mcp=_HAS_SUMMARY,
         http=_HAS_SUMMARY,
     )
+
+    @property
+    def owners_variables(self) -> Mapping[str, str]:
+        """The `variables` that also count on this machine. An agent's could choose the programs
+        that run here, or let files with a secret go."""
+        return {} if self.interface is Interface.MCP else self.variables
 
 
 OPTIONS: Mapping[str, Option] = {x.name: x.metadata[Option] for x in fields(Options) if x.metadata}

@@ -45,7 +45,7 @@ class Packages:
         with self._announce_if_slow("listing your packages, once"):
             return capture(
                 os.fsdecode(scope.working_folder),
-                os.environ | self._options.variables,
+                os.environ | self._options.owners_variables,
                 self._options.argv[0],
                 warn,
                 [os.fsdecode(path) for path in (scope.root, *scope.list_outside_includes())],

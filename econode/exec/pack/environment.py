@@ -124,7 +124,7 @@ def pack_packages(job: OpenJob, captured: Captured, agreed: Collection[str]) -> 
 
 def _pack_site(job: OpenJob, site: str, files: list[str]) -> Environment:
     carried = []
-    with closing(Project(site, job.options.variables)) as project:
+    with closing(Project(site, job.options.owners_variables)) as project:
         for file in map(os.fsencode, files):
             location = os.path.realpath(project.prefix + file)
             if not os.path.isfile(location):  # it is missing here, too

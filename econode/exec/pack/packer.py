@@ -1,7 +1,7 @@
 """Packs a job's project and environments, as far as the user agrees to send them."""
 
 import threading
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -17,6 +17,7 @@ from econode.exec.pack.environment import Environment, SystemFiles, combine, pac
 from econode.exec.pack.notices import JOBS_NAMED, Notices
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.pack.question import Question
+from econode.exec.pack.variables import UNANSWERED, Variables, read_terms
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import note_size
@@ -60,6 +61,7 @@ class Packer:
         self._early: EarlyUpload | None = None
         self._has_new_seller = False
         """Whether an early upload has recorded a seller that the project had not gone to."""
+        self._variables: Variables | None = None
         self._system: SystemBundle | None = None
         if placer.system.is_likely():
             self._open_system()
@@ -85,11 +87,14 @@ class Packer:
         candidates: Sequence[Candidate],
         runs_here: bool = False,
         chained_jobs: Collection[str] = (),
+        variables: Variables | None = None,
     ) -> Cargo:
         """Settle with the user what goes to these sellers, scan it, and say what is left out.
 
         `chained_jobs` are the unfetched jobs that this one follows, or that will follow it.
+        A sweep brings its `variables`, since its inputs may name some.
         """
+        variables = self._variables = variables or self._variables or self._find_variables()
         self.stop_supplying()  # the command may have been withdrawn from another seller
         recipients = _name_recipients(candidates)
         only_seller = candidates[0].peer if len(candidates) == 1 and not runs_here else None
@@ -110,10 +115,18 @@ class Packer:
             for line in notices.list_before_run(answered, is_first, chained_jobs):
                 self._display.print_status(line)
             self._abandon_lost_jobs(history)
+        chosen = variables.choose(recipients)
+        for line in variables.list_notices():
+            self._display.print_status_once(line)
+        variables.save_terms(history, self._job.short_id)
         self._consent.note_root(shipment.scope.root)
-        cargo = Cargo(shipment, [self._make_parcel(shipment, each) for each in candidates])
+        parcels = [self._make_parcel(shipment, each, chosen) for each in candidates]
+        cargo = Cargo(shipment, parcels, chosen)
         note_size(history, cargo.size)
         return cargo
+
+    def _find_variables(self) -> Variables:
+        return Variables(read_terms(self._options, self._consent), self._options.argv)
 
     def rescan(self, parcel: Parcel) -> Parcel:
         """The parcel of a job's only seller, with the project's files as they are now."""
@@ -162,7 +175,9 @@ class Packer:
             self._early.wait()
             self._early = None
 
-    def _make_parcel(self, shipment: Shipment, candidate: Candidate) -> Parcel:
+    def _make_parcel(
+        self, shipment: Shipment, candidate: Candidate, variables: Mapping[str, str]
+    ) -> Parcel:
         target = candidate.target
         has_own_libraries = bool(self._options.image) or target.has_own_system
         if obstacle := dependencies.find_unrunnable(shipment, target, has_own_libraries):
@@ -170,7 +185,8 @@ class Packer:
             remedy += f"; or name that folder in {IGNORE_FILE}, and install the packages in the"
             remedy += " command, at a partner that grants the network"
             raise candidate.seller.make_problem(obstacle, remedy)
-        environment = combine(list(self._pack_environment(shipment.scope, candidate)))
+        parts = self._pack_environment(shipment.scope, candidate)
+        environment = combine([Environment(variables=variables), *parts])
         self.parcels[candidate.peer] = Parcel(candidate, shipment, environment)
         return self.parcels[candidate.peer]
 
@@ -209,6 +225,7 @@ class Packer:
             self._job.open_project,
             self._placer.system,
             [each.system for each in candidates if each.system and each.has_open_question],
+            self._variables,
         )
         shipment = question.settle(scan)
         check_again = self._placer.check_again
@@ -264,6 +281,8 @@ class Packer:
         """
         if peer in self.parcels:
             return True
+        if self._variables is not None and not self._variables.may_go(peer):
+            return False
         has_system = self._options.system or any(each.system for each in self._list_admitted())
         if has_system and (has_open_question or not self._placer.system.is_agreed(peer)):
             return False
@@ -291,7 +310,7 @@ class Packer:
                 self._settle_image([candidate])
                 _, (candidate,) = self._ask([candidate], lambda _: cargo.shipment)
         except Problem as problem:
-            if problem.type not in ("not-confirmed", "no-seller"):
+            if problem.type not in ("not-confirmed", "no-seller", UNANSWERED):
                 raise
             return None
         may_join = self.may_join(cargo, candidate.peer, True, candidate.has_open_question)
@@ -302,7 +321,7 @@ class Packer:
         if candidate.has_open_question:  # nobody is asked in the middle of a job
             self._placer.system.stop_asking()
             candidate = self._placer.check_again(candidate)
-        parcel = self._make_parcel(cargo.shipment, candidate)
+        parcel = self._make_parcel(cargo.shipment, candidate, cargo.variables)
         self._name_other_systems(self._list_admitted())
         return parcel
 

@@ -1,6 +1,6 @@
 """The results of packing: a project, and all that each seller gets with it."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
 import msgspec
 
@@ -19,10 +19,14 @@ class Parcel(msgspec.Struct, frozen=True):
 
 
 class Cargo(msgspec.Struct, frozen=True):
-    """A packed project, with a parcel for each seller that was known then."""
+    """A packed project, with a parcel for each seller that was known then.
+
+    Each run gets the user's `variables`, beside those of the options.
+    """
 
     shipment: Shipment
     parcels: Sequence[Parcel]
+    variables: Mapping[str, str] = {}
 
     @property
     def size(self) -> int:

@@ -7,6 +7,7 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
+from econode.exec.pack.variables import Variables
 from econode.exec.path_names import PathNames
 from econode.exec.place.system_choice import SystemChooser, SystemUse
 from econode.folders.consent import Consent, read_sellers
@@ -24,6 +25,7 @@ if TYPE_CHECKING:
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
+_NO = ("n", "no")
 _FIRST_TERMS = (
     "files that Git ignores go too; the partner may keep them all, and results are checked only by "
     + flag("--check")
@@ -43,8 +45,8 @@ def describe_files(count: int, size: int) -> str:
 class Question:
     """Settles with the user what goes to the `recipients`, which has each name by its PeerId.
 
-    `--yes` makes it `is_confirmed`. It also asks about the `open_uses` of the `system`.
-    Methods raise Problem, also on a no.
+    `--yes` makes it `is_confirmed`. It also asks about the `open_uses` of the `system`, and about
+    the `variables`, to which `--yes` does not agree. Methods raise Problem, also on a no.
     """
 
     def __init__(
@@ -56,7 +58,9 @@ class Question:
         open_project: Callable[[bytes], Project],
         system: SystemChooser | None = None,
         open_uses: Sequence[SystemUse] = (),
+        variables: Variables | None = None,
     ) -> None:
+        self._variables = variables
         self._open_uses = open_uses
         self._system = system
         self._display = display
@@ -73,6 +77,10 @@ class Question:
         new_sellers = [peer for peer in self._recipients if peer not in known]
         if new_sellers and not self._is_confirmed:
             self._ask(is_first=True)
+        elif self._may_ask and self._list_askable_variables():
+            self._ask(is_first=False)
+        if self._variables and (unanswered := self._variables.list_open(self._recipients)):
+            raise self._variables.make_refusal(unanswered, self._display.interface)
         shipment = pack(self._find_scope())
         if self._is_confirmed:
             self._announce(new_sellers, _describe_size(shipment.scan))
@@ -84,6 +92,10 @@ class Question:
             self._describe_system(flag("--system") + " sends ")
             self._answer_system(is_agreed=True)
         return shipment
+
+    def _list_askable_variables(self) -> list[str]:
+        variables = self._variables
+        return variables.list_open(self._recipients) if variables and variables.may_ask else []
 
     def _describe_system(self, lead: Text) -> None:
         from econode.exec.pack.system_offer import describe_offer  # slow to import
@@ -125,25 +137,39 @@ class Question:
         names = PathNames(scope.root, scope.working_folder)
         for line in _describe_extras(extras, survey, names, consent):
             self._display.print_status("  with " + line)
+        variables = self._variables
+        if offered := self._list_askable_variables():
+            assert variables is not None
+            for name in offered:
+                self._display.print_status("  with " + variables.describe_offer(name))
         if offers_system := bool(self._open_uses):
             self._describe_system("  with ")
         if is_first:
             self._display.print_status(_FIRST_TERMS)
-        answer = self._display.ask(_choose_words(is_first, extras, offers_system))
-        if is_first and answer not in (YES + _ONLY if extras or offers_system else YES):
+        offers_more = bool(extras or offers_system or offered)
+        answer = self._display.ask(_choose_words(is_first, extras, offers_more, bool(offered)))
+        if is_first and answer not in (YES + _ONLY if offers_more else YES):
             raise _make_refusal()
+        if variables and offered:
+            if not (is_first or answer in YES + _NO):  # a slip must not change results for good
+                raise variables.make_refusal(offered, self._display.interface)
+            variables.record(self._recipients, offered, answer in YES)
         if offers_system:
             self._answer_system(answer in YES)
         consent.record(self._recipients, extras, answer in YES)
         return answer in YES
 
 
-def _choose_words(is_first: bool, extras: set[Extra], offers_system: bool) -> str:
+def _choose_words(
+    is_first: bool, extras: set[Extra], offers_more: bool, has_variables: bool
+) -> str:
+    if not is_first and has_variables:
+        return "Allow that too? (n runs without it) [y/n]"
     if not is_first:
         return "Allow that too? [y/N]"
     if any(extra.kind is ExtraKind.MATCH for extra in extras):
         return "Send it all? (o sends only the folder, without those files) [y/N]"
-    if extras or offers_system:
+    if offers_more:
         return "Send it all? (o sends only the folder) [y/N]"
     return "Send it? [y/N]"
 

@@ -70,7 +70,7 @@ class SystemChooser:
         self._consent = job.consent
         self._root = job.consent.widest_root
         self._display = job.display
-        self._variables = os.environ | job.options.variables
+        self._variables = os.environ | job.options.owners_variables
         self.may_ask = not (self._options.is_confirmed or self._consent.token)
         self.may_ask = self.may_ask and self._display.can_ask()
         self.is_typed = self._options.system is True and not self._consent.token

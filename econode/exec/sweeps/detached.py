@@ -23,7 +23,7 @@ from econode.exec.run.remote_command import (
 )
 from econode.exec.sweeps.division import find_path
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
-from econode.exec.sweeps.resume_log import Item, name_topic
+from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.resumption import name_source
 from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
 from econode.folders.project import FileChanged
@@ -187,7 +187,7 @@ class _Detacher:
         baseline = self._shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
-            name_topic(job.options, job.consent.token),
+            self._packed.sweep.resume_topic,
             inputs=list(map(self._note_input, self._items)),
             common=list(division.common) if division.hides_inputs else None,
             held_sets=dict(baseline.held_sets),

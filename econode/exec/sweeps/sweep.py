@@ -7,6 +7,7 @@ import os
 import signal
 import time
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
 from econode.exec import routes
 from econode.exec.chains.chain import pass_followers
@@ -19,6 +20,7 @@ from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.variables import Variables, read_terms
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
@@ -65,9 +67,14 @@ class Sweep:
         self.entry_point = entry_point
         options = job.options
         self.cores = options.cores or 1
-        self.resume_log = ResumeLog(os.getcwdb(), name_topic(options, job.consent.token))
         self.chain = resolve_after(job)
         self.items = self._read_items(given)
+        texts = (item.text for item in self.items)
+        self._variables = Variables(read_terms(options, job.consent), options.argv, texts)
+        # A run with another value of a variable is another command, which `--resume` repeats.
+        valued = replace(options, variables={**self._variables.named, **options.variables})
+        self.resume_topic = name_topic(valued, job.consent.token)
+        self.resume_log = ResumeLog(os.getcwdb(), self.resume_topic)
         self._earlier = list_earlier(
             self.resume_log, name_source(options), self.items, self._open_earlier
         )
@@ -232,7 +239,7 @@ class Sweep:
         chained_jobs = [*(self.chain.predecessors if self.chain else ())]
         for each in self._earlier if self.job.options.resumes else ():
             chained_jobs += list_followers(each.project.history, each.short_id)
-        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs))
+        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs, self._variables))
 
 
 class PackedSweep:

@@ -15,6 +15,7 @@ from econode.exec.run.remote_command import (
 )
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.exec.workspaces.step import Step, StepOptions, run_attended
+from econode.exec.workspaces.step_variables import choose_for_step, find_terms
 from econode.folders.baseline import is_mcp_job, is_workspace
 from econode.folders.workspace_files import WorkspaceFiles
 from econode.formats.commands.steps import INPUT_BYTES_MAX
@@ -32,12 +33,17 @@ def open_workspace_files(link: Link, job: JobShown, cleanup: ExitStack) -> Works
     return WorkspaceFiles(project, short_id) if is_workspace(project.history, short_id) else None
 
 
-def run_inside(link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str]) -> int:
+def run_inside(
+    link: Link, prefix: str, argv: Sequence[str], variables: Mapping[str, str] | None
+) -> int:
     """Run a step on this process's own streams, and return its exit code."""
     job = link.call(SHOW, prefix=prefix)
     if link.display.interface is Interface.MCP:
         _require_mcp_job(link, job)
-    return _run_step(link, job, find_running(link, job), argv, variables)
+    command = find_running(link, job)
+    terms = find_terms(link, job) if variables is None else None
+    chosen = choose_for_step(terms, command.seller.peer, argv, variables, link.display)
+    return _run_step(link, job, command, argv, chosen)
 
 
 def _require_mcp_job(link: Link, job: JobShown) -> None:

@@ -13,9 +13,11 @@ import pytest
 
 from econode.exec.deliver.failure_hints import FailureHints
 from econode.exec.deliver.reporter import Reporter
+from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
 from econode.exec.display import Display
 from econode.exec.pack.question import Question
+from econode.exec.pack.variables import Variables, read_terms
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import GitView, load_baseline
 from econode.folders.consent import Consent, note_sellers
@@ -127,8 +129,14 @@ class Trip:
         consent = Consent(bytes(self.home / within), typed)
         consent.token = self.token
         propose_named(consent, self.argv)
+        self.variables = Variables(read_terms(Options(argv=self.argv), consent), self.argv)
         shipment = Question(
-            self.screen, consent, {seller: seller}, not self.screen.answer, self.open_project
+            self.screen,
+            consent,
+            {seller: seller},
+            not self.screen.answer,
+            self.open_project,
+            variables=self.variables,
         ).settle(
             lambda x: pack(
                 self.open_project(x.root),

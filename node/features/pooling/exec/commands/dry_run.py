@@ -2,6 +2,7 @@
 
 import os
 import sys
+from collections.abc import Iterator
 from contextlib import closing
 from functools import partial
 
@@ -12,6 +13,7 @@ from econode.exec.describe.proposals import propose_named
 from econode.exec.display import Display
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.question import describe_files
+from econode.exec.pack.variables import Variables, read_terms
 from econode.exec.path_names import PathNames
 from econode.folders.consent import Consent
 from econode.folders.project import Project
@@ -39,6 +41,7 @@ def print_dry_run(options: Options, consent: Consent) -> int:
         f"asks   {show(path)}: it needs your yes, or --{kind.replace('dependencies', 'include')}"
         for kind, path in sorted(consent.proposed - scope.extras)
     ]
+    lines += _describe_variables(options, consent)
     if options.image:
         lines.append(f"asks   the image {options.image}: it needs your yes, or --yes")
     elif options.system is not False and sys.platform == "linux":
@@ -48,3 +51,18 @@ def print_dry_run(options: Options, consent: Consent) -> int:
     files = sum(entry.kind is Kind.FILE for entry in entries.values())
     typer.echo("\n".join(map(make_printable, [*lines, f"{describe_files(files, size)} would go"])))
     return 0
+
+
+def _describe_variables(options: Options, consent: Consent) -> Iterator[str]:
+    variables = Variables(read_terms(options, consent), options.argv)
+    answers = [variables.read_answers([seller]) for seller in consent.list_sellers()]
+    yield from (f"goes   the variable {name}" for name in options.variables)
+    for name in variables.named:
+        given = {of_seller.get(name) for of_seller in answers}
+        if True in given:
+            yield f"goes   the variable {name}"
+        elif given == {False}:
+            yield f"stays  the variable {name}: you have answered so"
+        else:
+            yield f"asks   the variable {name}: it needs your answer, --env or --no-env"
+    yield from (f"stays  the variable {name}: it looks secret" for name in variables.secret)

@@ -73,6 +73,7 @@ class LocalRuns(HomePlace):
         self._snapshot: Snapshot | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables() | list_cache_variables(self._shipment)
+        self._own_variables |= packed.cargo.variables
         self._activate_environment()
         self.slots = self._take_snapshot(count_slots(packed.sweep), bool(packed.cargo.parcels))
         self._idle_copies = queue.SimpleQueue[PrivateCopy]()

@@ -154,7 +154,8 @@ class OwnWitness:
             mounts += [Mount(Path(top), y) for top, y in pairs if not is_within(y, *taken)]
         variables["PATH"] = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), variables["PATH"]])
         zone, _ = includes.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
-        variables |= includes.list_cache_variables(shipment) | dict(self._task.variables)
+        variables |= includes.list_cache_variables(shipment) | dict(self._task.cargo.variables)
+        variables |= self._task.variables
         limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(
             argv=self._task.argv,
