@@ -14,7 +14,10 @@ from typing import Any
 import msgspec
 
 from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.attachments import list_unreadable, screen_chat
 from node.features.models.models.nesting import Json, decode_object
+from node.features.models.models.schemas import ServedModel
+from node.problem import Problem
 from protocols.calls.metering import TokenMeter, decode_request
 
 _FIELDS = msgspec.json.Decoder(dict[str, msgspec.Raw])
@@ -103,6 +106,16 @@ def make_request(meter: TokenMeter, model: str, translation: bytes | None = None
     elif request.get("stream"):  # only completions are streamed
         del request["stream"]
     return request | {"model": model}
+
+
+def make_openai_request(meter: TokenMeter, model: ServedModel) -> Json:
+    """Like `make_request`, for a request in OpenAI's format. Raises CallFailed."""
+    request = make_request(meter, model.id)
+    try:
+        screen_chat(request, list_unreadable(model))
+    except Problem as problem:
+        raise CallFailed("rejected", problem.detail) from None
+    return request
 
 
 def ask_for_stream(request: Json) -> None:

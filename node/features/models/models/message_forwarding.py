@@ -6,6 +6,7 @@ import msgspec
 import trio
 
 from node.features.calls.calls.wares import CallFailed
+from node.features.models.models.attachments import list_unreadable
 from node.features.models.models.dialects import Post
 from node.features.models.models.forwarding import make_request
 from node.features.models.models.message_requests import (
@@ -56,9 +57,7 @@ class MessageRoute:
 
 def make_chat_request(meter: TokenMeter, model: ServedModel) -> Json:
     """Check a message request, and translate it for this model's server. Raises CallFailed."""
-    unreadable = [] if model.engine == "unknown" else ["file"]
-    if model.abilities is not None and "vision" not in model.abilities:
-        unreadable.append("image_url")
+    unreadable = list_unreadable(model)
     try:
         fields = decode_object(meter.body)
         chat = make_request(meter, model.id, translate_message(fields, unreadable).body)

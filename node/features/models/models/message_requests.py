@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 import msgspec
 
+from node.features.models.models.attachments import replace_unreadable, require_readable
 from node.features.models.models.chats import (
     Chat,
     Translation,
@@ -17,7 +18,6 @@ from node.features.models.models.chats import (
     make_tool,
 )
 from node.features.models.models.nesting import Json
-from node.problem import Problem
 
 MESSAGE_FIELDS = ("system", "stop_sequences", "thinking", "output_config", "output_format")
 """The fields that Anthropic's API has beyond those of a chat."""
@@ -214,25 +214,11 @@ def _make_messages(
                 chat.add_call(block.id, block.name, msgspec.json.encode(block.input or {}).decode())
             elif block.type == "tool_result":
                 error_prefix = [make_text("Error:")] if block.is_error else []
-                parts = _replace_unreadable(_make_content(block.content, dropped), unreadable)
+                parts = replace_unreadable(_make_content(block.content, dropped), unreadable)
                 chat.add_result(block.tool_use_id, error_prefix + parts)
             else:
-                chat.add(message.role, _require_readable(_make_parts(block, dropped), unreadable))
+                chat.add(message.role, require_readable(_make_parts(block, dropped), unreadable))
     return chat.finish()
-
-
-def _require_readable(parts: list[Json], unreadable: Collection[str]) -> list[Json]:
-    for part in parts:
-        if part["type"] in unreadable:
-            kind = "picture" if part["type"] == "image_url" else "file"
-            detail = f"this model cannot read the attached {kind}: send text, or use another model"
-            raise Problem("invalid-request", detail, where="messages")
-    return parts
-
-
-def _replace_unreadable(parts: list[Json], unreadable: Collection[str]) -> list[Json]:
-    note = make_text("[A picture or file that this model cannot read was left out.]")
-    return [note if part["type"] in unreadable else part for part in parts]
 
 
 def _parse_blocks(content: str | list[Json] | None, dropped: list[str]) -> list[_Block]:

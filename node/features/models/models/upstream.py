@@ -22,7 +22,7 @@ import trio
 from node.features.calls.calls.wares import CallFailed, Work
 from node.features.models.models import dialects
 from node.features.models.models.capacity import measure_footprint
-from node.features.models.models.forwarding import ask_for_stream, make_request
+from node.features.models.models.forwarding import ask_for_stream, make_openai_request
 from node.features.models.models.message_forwarding import (
     MessageRoute,
     make_chat_request,
@@ -121,9 +121,7 @@ class SoldModel:
         meter = work.meter
         assert isinstance(meter, TokenMeter)
         is_message = meter.path == "messages"
-        request = (
-            make_chat_request(meter, self.model) if is_message else make_request(meter, self._id)
-        )
+        request = (make_chat_request if is_message else make_openai_request)(meter, self.model)
         usage = Usage(meter.estimate_inputs(self.context))
         work.update_units = partial(self._tally, work, meter, usage)
         pace = await self._start_pacing(work, meter, usage)
