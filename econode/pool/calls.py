@@ -143,8 +143,6 @@ class Program(Workload):
     """Whether the function's results may depend on something that only this machine has."""
     keeps_history: bool = False
     """Whether a call's result has depended on the earlier calls of its process."""
-    used_results: int = 0
-    """The number of sellers' results that have reached the program."""
     raises: set[str] = field(default_factory=set)
     """The names of the exception classes that a call raised both in a sandbox and locally."""
     missed: set[str] = field(default_factory=set)
@@ -174,6 +172,31 @@ class CallFuture(Future[Any]):
     checks = ""
     before_result: Callable[[], None] | None = None
     on_cancel: Callable[[], None] | None = None
+    on_read: "Callable[[CallFuture], None] | None" = None
+    """Called when the program first asks for the outcome."""
+    replacement: "CallFuture | None" = None
+    """The future of the call's repetition, if its result was taken back (`results/recalls.py`)."""
+
+    def _read(self, timeout: float | None) -> "CallFuture":
+        """Wait for the outcome, and return the future that has it."""
+        super().exception(timeout)
+        if on_read := self.on_read:
+            on_read(self)
+            self.on_read = None
+        if self.replacement is None:
+            return self
+        final = self.replacement._read(timeout)
+        self.checks = final.checks
+        return final
+
+    def result(self, timeout: float | None = None) -> Any:
+        try:
+            return Future.result(self._read(timeout))
+        finally:
+            del self  # else a raised exception and its future would keep each other alive
+
+    def exception(self, timeout: float | None = None) -> BaseException | None:
+        return Future.exception(self._read(timeout))
 
     def cancel(self) -> bool:
         if not super().cancel():
@@ -223,6 +246,8 @@ class Call(Item):
     """Whether this machine has run the call while a seller had it, and may have made its files."""
     own_paths: tuple[Path, ...] = ()
     """Keeps the files that `own` names from being deleted."""
+    unsent_variable: str = ""
+    """An environment variable that the call's code names, and that does not travel."""
     supplied_attempt: int = 0
     supplying: threading.Lock = field(default_factory=threading.Lock)
     future: CallFuture = field(default_factory=CallFuture)

@@ -15,7 +15,7 @@ from typing import Any, TypeVar, cast
 
 from econode.pool.calls import Call, CallFuture, Program
 from econode.pool.progress import Warner
-from econode.pool.scheduling.actions import Action, PutInTask, SendPack, StartRun, Warn
+from econode.pool.scheduling.actions import Action, PutInTask, Recall, SendPack, StartRun, Warn
 from econode.pool.scheduling.checking import Agree
 from econode.pool.scheduling.events import Ended, Event, Submitted, TaskWanted, Tick
 from econode.pool.scheduling.model import Item, Policy, Stage
@@ -35,6 +35,8 @@ class Dispatcher:
         self.scheduler = Scheduler(policy, Records(random.Random(os.urandom(32))), agree)
         self.warn = Warner()
         self.on_fault: Callable[[Exception], None] = _raise
+        self.recall: Callable[[Recall, bool], list[Call]] = lambda *_: []
+        """Takes results back, and returns the calls to repeat if the second argument allows any."""
         self.is_closed = False
         self.submissions = 0
         self._state = self.scheduler.state
@@ -108,6 +110,12 @@ class Dispatcher:
         """Report an event. The caller must not hold `changed`."""
         run_uninterrupted(self._dispatch, event)  # else Ctrl-C could lose an action
 
+    def take_back(self, recall: Recall) -> None:
+        """Act on a difference that the scheduler does not learn of. Do not hold `changed`."""
+        with self.changed:
+            actions = self._begin([recall], can_repeat=not self.is_drained)
+        self._perform(actions)
+
     def _dispatch(self, event: Event) -> None:
         with self.changed:
             actions = self._handle(event)
@@ -126,13 +134,26 @@ class Dispatcher:
         )
 
     def _handle(self, event: Event) -> list[Action]:
-        actions = self.scheduler.handle(event, time.monotonic())
-        for action in actions:
+        can_repeat = not self.is_drained
+        return self._begin(self.scheduler.handle(event, time.monotonic()), can_repeat)
+
+    def _begin(self, actions: list[Action], can_repeat: bool) -> list[Action]:
+        """Do what must precede the Executor's end, and return the remaining actions."""
+        remaining = []
+        for action in actions:  # the list grows meanwhile
             for item in _list_begun(action):
                 cast(Call, item).future.mark_running()
+            if not isinstance(action, Recall):
+                remaining.append(action)
+                continue
+            for call in self.recall(action, can_repeat):
+                call.stays_home = call.program.runs_here
+                call.future.mark_running()  # its first future has ended, so nothing may cancel it
+                actions += self.scheduler.handle(Submitted(call.program, call), time.monotonic())
+            self.changed.notify_all()
         if self.is_drained:
             self.changed.notify_all()
-        return actions
+        return remaining
 
     def _perform(self, actions: list[Action]) -> None:
         """Carry out actions. Those that they cause follow in the same loop, to bound the stack."""

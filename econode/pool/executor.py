@@ -435,7 +435,16 @@ class Executor(concurrent.futures.Executor):
         Args:
             wait: Whether to return only then. Default: True.
             cancel_futures: Whether to cancel the calls that have not begun. Default: False.
+
+        Raises:
+            NotReproducible: A check has found a difference after the program had got unchecked
+                results of that function, and no call has raised this yet.
         """
+        self._shut_down(wait, cancel_futures)
+        if wait and not self._is_inherited:
+            self._endings.recalls.raise_unreported()
+
+    def _shut_down(self, wait: bool = True, cancel_futures: bool = False) -> None:
         if self._is_inherited:
             return
         self._dispatcher.close()
@@ -455,7 +464,7 @@ class Executor(concurrent.futures.Executor):
             if not (self._has_closed.is_set() or self._is_inherited):
                 # Stop the remaining calls: they cost credits, and nobody will read their results.
                 self._stop()
-                self.shutdown()
+                self._shut_down()
         return False
 
     def _stop(self) -> None:
@@ -524,6 +533,8 @@ class Executor(concurrent.futures.Executor):
         return cache.find(call)
 
     def _submit(self, call: Call, *, has_more: bool = False) -> Future[Any]:
+        if call.unsent_variable:
+            self._endings.review.note_unsent_variable(call)
         cache = self._endings.cache
         cached = self._find_cached(cache, call) if cache else None
         follow = self._progress.follow
@@ -558,6 +569,7 @@ class Executor(concurrent.futures.Executor):
                 dispatcher.changed.wait_for(lambda: dispatcher.is_drained, _TICK_SECONDS)
         self._runs.close()
         self._disputes.stop()
+        self._endings.recalls.close()
         self._pool.close()
         self._network.end()
         self._ended_s = time.monotonic()

@@ -152,7 +152,7 @@ class PoolExecutor(Executor):
             action = self._actions.get()
             action()
             del action  # else an idle pool would keep its last result alive
-        self.shutdown()
+        self._shut_down()
         atexit.unregister(self.terminate)
         self._result_loop_ended.set()
 
@@ -184,6 +184,7 @@ class PoolExecutor(Executor):
             raise RuntimeError("cannot join the pool from its own callback")
         if not self._is_inherited:
             self._result_loop_ended.wait()
+            self._endings.recalls.raise_unreported()
 
 
 def _make_failed(error: BaseException) -> Future[Any]:

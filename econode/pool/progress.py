@@ -100,9 +100,10 @@ class Progress:
             self._submitted += 1
 
     def _on_done(self, future: Future[Any]) -> None:
-        if future.cancelled() or isinstance(future.exception(), CancelledError):
+        # The future's own method would count as the program's reading of the result.
+        if future.cancelled() or isinstance(error := Future.exception(future), CancelledError):
             self._record_ended_call(is_cancelled=True)
-        elif (error := future.exception()) is not None:
+        elif error is not None:
             self._last_error = "".join(traceback.format_exception_only(error)).strip()
             self._record_ended_call(has_failed=True)
 

@@ -9,6 +9,7 @@ from collections import deque
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
+from itertools import pairwise
 from typing import NamedTuple
 
 from econode.project.code_files import CodeFiles, is_program
@@ -280,7 +281,7 @@ class VariableSearch:
             self._add_text(word, Syntax.OTHER, context)
 
     def _add_tool(self, program: str, arguments: list[str], context: _Context) -> None:
-        values = dict(zip(arguments, arguments[1:], strict=False))
+        values = dict(pairwise(arguments))
         if program in _PACKAGE_RUNNERS:
             self._add_scripts(arguments, context)
         elif program in _SOURCES_BY_TOOL:

@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
-_NO = ("n", "no")
 _FIRST_TERMS = (
     "files that Git ignores go too; the partner may keep them all, and results are checked only by "
     + flag("--check")
@@ -151,8 +150,6 @@ class Question:
         if is_first and answer not in (YES + _ONLY if offers_more else YES):
             raise _make_refusal()
         if variables and offered:
-            if not (is_first or answer in YES + _NO):  # a slip must not change results for good
-                raise variables.make_refusal(offered, self._display.interface)
             variables.record(self._recipients, offered, answer in YES)
         if offers_system:
             self._answer_system(answer in YES)
@@ -164,7 +161,7 @@ def _choose_words(
     is_first: bool, extras: set[Extra], offers_more: bool, has_variables: bool
 ) -> str:
     if not is_first and has_variables:
-        return "Allow that too? (n runs without it) [y/n]"
+        return "Allow that too? (n runs without it, now and later) [y/N]"
     if not is_first:
         return "Allow that too? [y/N]"
     if any(extra.kind is ExtraKind.MATCH for extra in extras):

@@ -1,6 +1,6 @@
 """Decides on the variables that are set here and named in a command's code: they go, or they stay.
 
-Only the user decides that: by an option, or by an answer that is kept for the project and the seller.
+Only the user decides: by an option, or by an answer that is kept for the project and the seller.
 """
 
 import os
@@ -124,7 +124,7 @@ class Variables:
         return answers
 
     def list_open(self, sellers: Collection[str]) -> list[str]:
-        """The variables that need an answer. A seller that joins later needs those that are sent."""
+        """The variables that need an answer. For a later seller, only the chosen ones do."""
         answers = self.read_answers(sellers)
         return [x for x in (self.named if self._sent is None else self._sent) if x not in answers]
 

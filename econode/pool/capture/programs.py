@@ -32,6 +32,7 @@ from econode.pool.capture import modules
 from econode.pool.capture.arguments import ArgumentPacker
 from econode.pool.capture.locking import Locked, Locker
 from econode.pool.capture.named_files import find_mentioned, list_exact_paths
+from econode.pool.capture.named_variables import find_unsent
 from econode.pool.capture.package_files import PackageData, PackageFiles, pack_files
 from econode.pool.capture.packages import Packages, StoredLock
 from econode.pool.capture.reach import Reach
@@ -104,6 +105,7 @@ class _Shape(NamedTuple):
     has_generators: bool
     own: OwnCall | None
     own_paths: tuple[Path, ...]
+    unsent_variable: str
 
 
 class _BoundFunction(NamedTuple):
@@ -119,6 +121,7 @@ class _BoundFunction(NamedTuple):
     own: PreparedFunction | None
     named: list[str]
     mentioned: dict[str, tuple[int, int]]
+    unsent_variable: str
     data: dict[frozenset[str], PackageData]
     """The data files of the user's packages, keyed by the set of modules that a call reaches."""
     templates: dict[frozenset[str], _Shape]
@@ -217,6 +220,7 @@ class Programs:
             own,
             named,
             mentioned,
+            self._find_unsent_variable(function, reach, context),
             data={},
             templates={},
         )
@@ -224,6 +228,10 @@ class Programs:
         self._store.pin(reach.needs.paths.values())
         arguments = ArgumentPacker(self._packer, seen, is_chunked=is_chunked, is_steady=is_steady)
         return partial(self._make_call, bound, seen, arguments)
+
+    def _find_unsent_variable(self, function: Any, reach: Reach, context: Context) -> str:
+        values = [*reach.texts.values(), *_list_bound_values(function, reach)]
+        return find_unsent(reach.needs.codes, values, context.variables, self._options.variables)
 
     def _read_settings(self, reach: Reach) -> Settings:
         """Read the process's settings that are sent with a call.
@@ -315,6 +323,7 @@ class Programs:
             template.classes,
             reads=Reads(data, ()),
             own_paths=template.own_paths,
+            unsent_variable=template.unsent_variable,
         )
         if template.own is not None:
             own_arguments = pickled_args.data if can_share_template else template.own.arguments
@@ -376,6 +385,9 @@ class Programs:
             has_generators=reach.needs.has_generators or needs.has_generators,
             own=own,
             own_paths=tuple(needs.paths.values()),
+            unsent_variable=bound.unsent_variable
+            if reach is bound.reach
+            else bound.unsent_variable or self._find_unsent_variable(None, reach, bound.context),
         )
 
     def _next_call_number(self, bound: _BoundFunction) -> int:
@@ -494,18 +506,20 @@ class Programs:
 
 def _list_constants(function: Any, reach: Reach) -> list[Any]:
     """The constants and globals of a function's code, and the arguments bound to it."""
+    texts = (x for code in reach.needs.codes for x in code.co_consts if isinstance(x, str))
+    return [*_list_bound_values(function, reach), *texts]
+
+
+def _list_bound_values(function: Any, reach: Reach) -> list[Any]:
+    """The arguments bound to a function, and the texts and paths among its code's globals."""
     constants = [getattr(function, name, ()) for name in ("args", "keywords", "__defaults__")]
     for code, module in reach.needs.codes.items():
         module_globals = getattr(sys.modules.get(module), "__dict__", {})
-        texts = (
+        constants += (
             module_globals[name]
             for name in code.co_names
             if isinstance(module_globals.get(name), str | os.PathLike)
         )
-        constants += [
-            *texts,
-            *(constant for constant in code.co_consts if isinstance(constant, str)),
-        ]
     return constants
 
 

@@ -18,6 +18,7 @@ from econode.pool.results.arrivals import list_written
 from econode.pool.results.decoding import decode_result
 from econode.pool.results.endings import CallCompleter
 from econode.pool.results.variation import compare_files, compare_values, list_files
+from econode.pool.scheduling.actions import Recall
 from econode.pool.scheduling.events import Verdict
 from econode.pool.scheduling.model import Run, Workload
 from econode.runtime.job import HOLDS_OWN_PATHS
@@ -66,6 +67,8 @@ class Comparer:
         try:
             failure = _describe_failed_study(call, imitated, runs) if is_studied else ""
             if failure and self._describe_returned_difference(call, imitated, theirs):
+                if own is not None:  # the process pool's result differs too
+                    self._take_back(call, theirs, _describe_failed_check(failure))
                 return self._judge_failed_study(call, imitated, failure)
             if is_studied:
                 self._handle_unexplained(call, own, imitated, theirs)
@@ -89,7 +92,7 @@ class Comparer:
         """Blame nobody for this machine's failure. Raises FunctionFailed if checks of the
         seller's other results would fail too."""
         program = call.program
-        reason = f"fails in a check on this machine ({failure})"
+        reason = _describe_failed_check(failure)
         if program.runs_here:
             self._review.mark_machine_dependent(program, reason)
         elif isinstance(decode_result(call, imitated).error, ImportError | MemoryError):
@@ -138,9 +141,7 @@ class Comparer:
             return
         if own is not None and HOLDS_OWN_PATHS in decode_result(call, imitated).notes.read:
             if mismatch := _describe_difference(call, own, theirs, self._pool_tolerance):
-                self._review.mark_machine_dependent(
-                    program, f"gives another result on a partner ({mismatch})"
-                )
+                self._take_back(call, theirs, f"gives another result on a partner ({mismatch})")
             return
         if difference := self._describe_returned_difference(call, imitated, theirs):
             raise self._make_mismatch_error(call, theirs, difference)
@@ -156,20 +157,30 @@ class Comparer:
             )
             if mismatch == _FILES_DIFFER:
                 reason = _WRITES_OTHER_FILES
-            self._review.mark_machine_dependent(program, reason)
+            self._take_back(call, theirs, reason)
+
+    def _take_back(self, call: Call, theirs: Outcome, reason: str) -> None:
+        """Act on a difference from the process pool, for which no seller is to blame."""
+        program = call.program
+        self._review.mark_machine_dependent(program, reason)
+        self._endings.dispatcher.take_back(Recall(program, None, f"{program.name} {reason}"))
+        if self._endings.cache is not None:
+            self._endings.cache.invalidate_seller(theirs.executor)
 
     def _make_mismatch_error(self, call: Call, theirs: Outcome, difference: str) -> NotReproducible:
         program = call.program
         reason = f"gives another result on worker {theirs.executor} than on this machine"
         reason += f" ({difference})"
-        if program.used_results:
-            reason += f"; {program.used_results} of its results were used before"
         detail = f"{program.name} {reason}"
         error = NotReproducible(theirs.task, detail, theirs.executor, True, difference, None, ())
         error.remedy = _REMEDY
         if program.runs_here:
             self._review.pin_locally(program, f"{reason}; {_REMEDY}")
         return error
+
+
+def _describe_failed_check(failure: str) -> str:
+    return f"fails in a check on this machine ({failure})"
 
 
 def _choose_doubt(call: Call, *outcomes: Outcome | None) -> Verdict:

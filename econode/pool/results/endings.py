@@ -14,6 +14,7 @@ import threading
 from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import cast
 
@@ -24,9 +25,10 @@ from econode.pool.results.arrivals import FileSaver, find_outdated, list_written
 from econode.pool.results.cache import Cache
 from econode.pool.results.decoding import Reply, decode_result
 from econode.pool.results.notes import OutputReplayer
+from econode.pool.results.recalls import Recalls, is_unchecked
 from econode.pool.results.review import Review
-from econode.pool.scheduling.actions import Distrust, Fail
-from econode.pool.scheduling.events import Ended, Reserved
+from econode.pool.scheduling.actions import Distrust, Fail, Recall
+from econode.pool.scheduling.events import Cause, Ended, Reserved, Returned
 from econode.pool.scheduling.model import Run, Stage
 from econode.runtime.output import Event
 from econode.runtime.surroundings import LISTED
@@ -56,6 +58,8 @@ class CallCompleter:
         """Stops a run on this machine. Returns False if that run gives the result instead."""
         dispatcher.on(Fail, lambda action: self.fail(cast(Call, action.item), action.error))
         dispatcher.on(Distrust, self._distrust)
+        dispatcher.recall = self._recall
+        self.recalls = Recalls()
         self.checks = Counter[str]()
         self._delivery_lock = threading.Lock()
         """Serializes saving files, lest two calls that change one file both find it unchanged."""
@@ -96,12 +100,32 @@ class CallCompleter:
                 events = (*output, *reply.notes.output) if is_new else ()
                 for event in events:
                     self.replayer.replay(event)
-                if reply.error is None:
-                    call.future.set_result(reply.value)
-                else:
-                    call.future.set_exception(reply.error)
+                self._complete(call, outcome, reply)
         is_remote_success = is_new and reply.error is None and call.future.checks != OWN
         self.dispatcher.tell(Ended(call, has_succeeded_away=is_remote_success))
+
+    def _complete(self, call: Call, outcome: Outcome | BaseException, reply: Reply) -> None:
+        if (error := self.recalls.find_error(call.program)) is not None:
+            self._set_error(call, error)
+            return
+        if reply.error is None:
+            complete = partial(call.future.set_result, reply.value)
+        else:
+            complete = partial(call.future.set_exception, reply.error)
+        if isinstance(outcome, Outcome) and is_unchecked(outcome):
+            has_files = bool(outcome.files or reply.notes.left or reply.notes.removed)
+            self.recalls.deliver(call, outcome.executor, has_files, complete)
+        else:
+            complete()
+
+    def _set_error(self, call: Call, error: BaseException) -> None:
+        self.recalls.watch(call, error)
+        call.future.set_exception(error)
+
+    def _recall(self, recall: Recall, can_repeat: bool) -> list[Call]:
+        taken = self.recalls.recall(recall, can_repeat)
+        self.checks -= Counter(future.checks for future, _ in taken)
+        return [repeat for _, repeat in taken if repeat is not None]
 
     def _distrust(self, action: Distrust) -> None:
         if self.cache is not None:
@@ -112,6 +136,9 @@ class CallCompleter:
 
         Returns None if the call must run again.
         """
+        if is_unchecked(outcome) and self.recalls.is_recalled(call.program, outcome.executor):
+            self.dispatcher.tell(Returned(call, Cause.NEEDS_HOME))
+            return None
         is_trusted = self.review.trusts(outcome)
         is_in_place = is_new and outcome.checks == OWN
         reply = decode_result(call, outcome, is_trusted=is_trusted)
@@ -136,8 +163,6 @@ class CallCompleter:
         with self.dispatcher.changed:
             call.future.checks = outcome.checks
             self.checks[outcome.checks] += 1
-            if outcome.checks != OWN:
-                call.program.used_results += 1
         return reply
 
     def _deliver_files(self, call: Call, outcome: Outcome, reply: Reply) -> list[Path] | None:
@@ -189,7 +214,7 @@ class CallCompleter:
         self.dispatcher.tell(Reserved(call))
         with call.lock:
             if call.future.mark_running():
-                call.future.set_exception(error)
+                self._set_error(call, self.recalls.find_error(call.program) or error)
         self.dispatcher.tell(Ended(call))
 
     def fail_all(self, error: BaseException) -> None:

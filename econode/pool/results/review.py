@@ -43,6 +43,7 @@ from econode.runtime.surroundings import (
 )
 
 _ONLY_HERE = "its calls run on this machine alone"
+_MAY_DIFFER = "other machines' results may differ from this one's"
 _OFFER_FILES_HINT = '`files="."` lets them read it'
 _MESSAGE_CHARS = 400
 _FILE_NAME = re.compile(r"[\w./-]+\.\w+")
@@ -208,7 +209,14 @@ class Review:
     def mark_machine_dependent(self, program: Program, reason: str) -> None:
         """Record that a program's results depend on this machine, and keep its calls here."""
         program.reads_here = True
-        self.pin_locally(program, reason, "other machines' results may differ from this one's")
+        self.pin_locally(program, reason, _MAY_DIFFER)
+
+    def note_unsent_variable(self, call: Call) -> None:
+        """Act on a variable that a new call names. Checks go on if only sellers can run it."""
+        program = call.program
+        if not program.reads_here:
+            program.reads_here = program.runs_here
+            self.pin_locally(program, _explain_variable(call.unsent_variable), _MAY_DIFFER)
 
     def pin_locally(
         self, program: Program, reason: str, otherwise: str = "", topic: str = ""
@@ -242,7 +250,7 @@ class Review:
             if kind == VARIABLE and name == "*":
                 return "reads all environment variables"
             if kind == VARIABLE and name in call.context.variables and name not in self._variables:
-                return f"reads the variable {quoted}, which travels only with `env=[{quoted}]`"
+                return _explain_variable(name)
             if kind == PROGRAM and "\0" not in name and shutil.which(name):
                 return f"uses the program {quoted}, which a partner lacks"
             if kind == FOLDER and not os.path.isdir(os.path.join(call.context.folder, name)):
@@ -271,6 +279,11 @@ class Review:
                 return f"lists {quoted}, where {cause} (name it in `files`)"
             return ""
         return explain_missing(call, name, self._rules)
+
+
+def _explain_variable(name: str) -> str:
+    quoted = repr(name[:200])
+    return f"reads the variable {quoted}, which travels only with `env=[{quoted}]`"
 
 
 def _add_packages(program: Program, lacks: list[MissingResource]) -> bool:

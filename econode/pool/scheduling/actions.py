@@ -2,7 +2,7 @@
 
 from typing import Any, NamedTuple
 
-from econode.pool.scheduling.model import Check, Item, Pack, Run
+from econode.pool.scheduling.model import Check, Item, Pack, Run, Workload
 
 
 class StartRun(NamedTuple):
@@ -76,6 +76,18 @@ class Distrust(NamedTuple):
     peer: str
 
 
+class Recall(NamedTuple):
+    """A check has found a difference, so the unchecked results that were released do not count.
+
+    They are those of `workload` and of the seller `peer`; None stands for all. The driver submits
+    their items anew. If the program has used one, it gets an error with this `reason`.
+    """
+
+    workload: Workload | None
+    peer: str | None
+    reason: BaseException | str
+
+
 class Warn(NamedTuple):
     """Warn the user, once for each topic."""
 
@@ -94,5 +106,6 @@ Action = (
     | Dispute
     | Fail
     | Distrust
+    | Recall
     | Warn
 )

@@ -18,7 +18,7 @@ from typing import Any
 
 from econode.errors import TaskFailed
 from econode.formats import failure_codes
-from econode.pool.scheduling.actions import Compare, Dispute, Distrust, Release, Warn
+from econode.pool.scheduling.actions import Compare, Dispute, Distrust, Recall, Release, Warn
 from econode.pool.scheduling.events import Cause, Compared, Failed, Verdict
 from econode.pool.scheduling.model import (
     BY_BUYER,
@@ -268,7 +268,6 @@ class Checking:
         self._state.move(item, Stage.RELEASED)
         if not label.startswith("all"):
             batch.account.released += 1
-            batch.account.seller.released += 1
 
     def _pass(self, check: Check, seconds: float) -> None:
         account = check.account
@@ -390,11 +389,7 @@ class Checking:
             account.workload.timing.note_check(check.runs[0].seconds)
             self._pass(check, check.runs[0].seconds)
         elif not check.is_open:
-            self._warn_if_doubtful(check)
-        elif check.needs_study and not self._sampling.may_study(check):
-            self._warn_unstudied(account)
-            account.passed_by.add(Checker.HOME)
-            state.close_check(check)
+            self._recall_if_doubtful(check)
         elif verdict is Verdict.NEEDS_RUN or check.needs_study:
             if compared_runs < len(check.runs):
                 self._compare(check)
@@ -409,23 +404,22 @@ class Checking:
     def close_account(self, account: Account) -> None:
         """End the checks of a workload that has no items left."""
         for check in list(account.checks):
-            self._warn_if_doubtful(check)
+            self._recall_if_doubtful(check)
             self._state.close_check(check)
         account.held.clear()
 
-    def _warn_if_doubtful(self, check: Check) -> None:
+    def _recall_if_doubtful(self, check: Check) -> None:
+        """Act on a difference whose workload has ended before its study."""
         account = check.account
         if check.is_doubtful and account.released and account.workload.error is None:
             self._distrust_seller(account)
-            self._warn_unstudied(account)
-
-    def _warn_unstudied(self, account: Account) -> None:
-        warning = (
-            f"{account.workload.name} gives another result on worker {account.seller.peer} than on"
-            " this machine, and that worker's results are used: there was no time to find the"
-            " cause; wrap timings in econode.Unchecked, and make settings in an `initializer`"
-        )
-        self._state.actions.append(Warn(warning))
+            peer = account.seller.peer
+            reason = (
+                f"{account.workload.name} gives another result on worker {peer} than on this"
+                " machine, and there was no time to find the cause; wrap timings in"
+                " econode.Unchecked, and make settings in an `initializer`"
+            )
+            self._state.actions += [Recall(account.workload, peer, reason), Warn(reason)]
 
     def _distrust_seller(self, account: Account) -> None:
         if not self._sampling.is_trusted(account):
@@ -471,6 +465,7 @@ class Checking:
         placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
         state.place(workload, placement, "gave another result on a partner")
         self._distrust_seller(account)
+        state.actions.append(Recall(workload, None, workload.error or workload.reason))
         for other in workload.accounts.values():
             state.requeue_held_items(other)
         if not workload.runs_here:

@@ -193,8 +193,6 @@ class Seller:
     pack_count: int = 0
     busy_turns: int = 0
     """The number of packs in a row for which it had no free worker."""
-    released: int = 0
-    """The number of its results that were used after at most spot checks."""
     pending_weight: int = 0
     """The amount that its pending checks would add to its record."""
 

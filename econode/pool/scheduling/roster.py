@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 from math import inf
 
-from econode.pool.scheduling.actions import Distrust, Warn
+from econode.pool.scheduling.actions import Distrust, Recall, Warn
 from econode.pool.scheduling.events import Failed, Fault, PackEnded, SellersListed
 from econode.pool.scheduling.model import Account, Fitness, Presence, Seller, Workload
 from econode.pool.scheduling.records import Records
@@ -72,9 +72,7 @@ class Roster:
         if is_outvoted:
             self._records.note_failed(peer, is_outvoted=True)
             warning = f"worker {peer} gave a wrong result"
-            if seller.released:
-                warning += f"; {seller.released} results that it gave before had only spot checks"
-            state.actions += [Distrust(peer), Warn(warning)]
+            state.actions += [Recall(None, peer, warning), Distrust(peer), Warn(warning)]
 
     def exclude(self, account: Account, reason: str) -> None:
         """Send the seller no further item of the workload, not even in a task."""

@@ -48,13 +48,6 @@ class Sampling:
         """Whether a trusted seller's result has yet to be compared with the program's own."""
         return self.is_trusted(account) and account.workload.runs_here and not account.passed_by
 
-    def may_study(self, check: Check) -> bool:
-        """Whether results may be held for a study. A trusted seller's long items do not wait."""
-        workload = check.account.workload
-        if not self.is_trusted(check.account) or estimate_seconds(workload) <= LONG_SECONDS:
-            return True
-        return self._count_waves(workload) >= _STUDY_WAVES
-
     def is_nearly_done(self, workload: Workload) -> bool:
         """Whether this machine can end a workload's long items in the time of a study."""
         is_few = workload.burst.open <= _STUDY_WAVES * self._state.policy.workers

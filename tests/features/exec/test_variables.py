@@ -59,7 +59,7 @@ def test_an_answer_covers_no_other_variable_partner_or_token(trip):
     refuse(trip, "y")
     trip.token = ""
     trip.argv = ["sh", "-c", "echo $SCALE $OTHER"]
-    assert "SCALE" not in refuse(trip, "what?").detail
+    assert "SCALE" not in refuse(trip).detail
     assert send(trip, "n") == {"SCALE": "1000"}
 
 

@@ -1,5 +1,6 @@
 """An Executor's direct calls on a network that `up` and `join` have made. The founder sells."""
 
+import ctypes
 import logging
 import math
 import os
@@ -8,7 +9,8 @@ import subprocess
 import sys
 import threading
 import time
-from concurrent.futures import CancelledError
+from concurrent.futures import CancelledError, wait
+from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
@@ -21,7 +23,9 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool import explaining
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.remote.partners import PATH
+from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.idleness import Idle, Idleness
+from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.sampling import Sampling
 from tests.features.native.seller import needs_landlock
 from tests.features.pool.placing import send_calls_away
@@ -200,6 +204,30 @@ def test_after_a_difference_the_own_machine_gives_the_results(lab, open_pool):
         while not len(told):
             assert list(pool.map(work, range(20))) == list(range(20))
     assert list(pool.checks) == ["own"]
+
+
+@pytest.mark.parametrize("is_read", [False, True])
+def test_a_late_difference_takes_back_the_unchecked_results(open_pool, monkeypatch, is_read):
+    def label(name):  # neither the code nor the sandbox shows which variable this reads
+        getenv = ctypes.CDLL(None).getenv
+        getenv.restype = ctypes.c_char_p
+        return getenv(name) or b"g"
+
+    monkeypatch.setenv("UNIT", "mg")
+    send_calls_away(monkeypatch.setattr)
+    ending = pytest.raises(econode.NotReproducible, match="used before") if is_read else ExitStack()
+    with pytest.warns(UserWarning, match="another result") as told, ending:  # noqa: PT031, SIM117
+        with open_pool(local=1) as pool:
+            wait([pool.submit(label, b"UNSET")])  # the seller passes its first check
+            wait(wrong := [pool.submit(label, b"UNIT") for _ in range(3)])
+            assert "own" not in {future.checks for future in wrong}
+            assert not is_read or wrong[0].result() == b"g"
+            monkeypatch.setattr(Records, "draw_sample", lambda _, __, items, *___: list(items))
+            monkeypatch.setattr(Sampling, "has_room", lambda *_: True)
+            monkeypatch.setattr(Checking, "_run_instead_of_study", lambda *_: False)
+            wait([pool.submit(label, b"UNIT")])
+            wait_until(lambda: len(told), "the warning", 60)
+    assert is_read or [future.result() for future in wrong] == [b"mg"] * 3
 
 
 def test_the_bar_shows_a_file_on_its_way(open_pool, capsys):

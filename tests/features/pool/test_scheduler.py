@@ -190,6 +190,7 @@ def test_a_known_seller_that_begins_to_lie_is_reported_once_any_run_differs():
         if any(each.runs and each.check.result.value != "right" for each in compared):
             caught += 1
             assert list_actions(world, actions.Distrust)
+            assert list_actions(world, actions.Recall)
     assert caught
 
 
@@ -297,15 +298,17 @@ def test_a_timing_hides_no_liar_from_other_sellers():
 
 @pytest.mark.parametrize("has_timing", [False, True])
 @pytest.mark.parametrize("count", [3, 20, 34, 35, 66, 300])
-def test_a_trusted_seller_delays_no_long_job(count, has_timing):
+def test_a_trusted_seller_delays_a_long_job_only_by_the_study_of_a_difference(count, has_timing):
     job = [3_600] * count, trusted()
     world = run(*job, runs_here=True, has_timing=has_timing)
-    assert world.seconds < 1.01 * run(*job, runs_here=True, checks="none").seconds
-    assert {each.label for each in list_actions(world, actions.Release)} == {"trusted"}
+    unchecked_s = run(*job, runs_here=True, checks="none").seconds
+    assert world.seconds < 1.01 * unchecked_s + 2 * 3_600 * has_timing
+    assert {each.label for each in list_actions(world, actions.Release)} <= {"trusted"}
+    assert not list_actions(world, actions.Recall)
     assert len({each.check for each in list_actions(world, actions.Compare)}) <= 1
 
 
-@pytest.mark.parametrize(("seconds", "count"), [(0.5, 60), (10, 20), (3_600, 300)])
+@pytest.mark.parametrize(("seconds", "count"), [(0.5, 60), (10, 20), (3_600, 20), (3_600, 300)])
 def test_a_setting_that_a_trusted_seller_lacks_is_found_and_not_held_against_it(seconds, count):
     world = run([seconds] * count, trusted("lies"), runs_here=True)
     assert is_right(world)
@@ -313,9 +316,9 @@ def test_a_setting_that_a_trusted_seller_lacks_is_found_and_not_held_against_it(
     assert not world.scheduler.records.has_unreported_checks
 
 
-def test_a_difference_without_time_for_a_study_is_reported():
-    world = run([3_600] * 20, trusted("lies"), runs_here=True)
-    assert "no time to find the cause" in list_actions(world, actions.Warn)[0].text
+def test_an_outvoted_sellers_results_are_taken_back():
+    world = run([0.01] * 500, seller("lies"), seller(), seller(), workers=0)
+    assert [x[:2] for x in list_actions(world, actions.Recall)] == [(None, "lies0")]
 
 
 def hide_speeds(monkeypatch):
