@@ -12,7 +12,7 @@ BYTES_MAX = 16 << 20
 FILE_BYTES_MAX = 2 << 20
 PROGRAM_BYTES_MAX = 32 << 20
 LISTED_MAX = 50_000
-_FOLDER_ENTRIES_MAX = 5_000
+FOLDER_ENTRIES_MAX = 5_000
 """A larger folder holds data, and must not use up the search."""
 _INSTALLED = frozenset({"node_modules", "site-packages"})
 _NOT_WALKED = _INSTALLED | {"__pycache__", "target", "vendor", "renv", "venv", "econode-results"}
@@ -57,7 +57,7 @@ class CodeFiles:
             listing = self._listings[folder] = {}
             self.is_cut |= self._listed >= LISTED_MAX
             with suppress(OSError, ValueError), os.scandir(folder) as entries:
-                for entry in islice(entries, _FOLDER_ENTRIES_MAX * (self._listed < LISTED_MAX)):
+                for entry in islice(entries, FOLDER_ENTRIES_MAX * (self._listed < LISTED_MAX)):
                     listing[entry.name] = entry.is_dir(follow_symlinks=False)
             self._listed += len(listing)
         return self._listings.get(folder, {})

@@ -38,7 +38,8 @@ def _translate(lines: list[str], names: Collection[str]) -> Iterator[str]:
             if (assignment[1] or "").startswith("export"):
                 yield f"export {assignment[2]}="
         words = _PATH.findall(line)
-        if paths := [x.replace("%", "*") for x in words if "." in x or "-m" in words]:
+        has_module = "-m" in words
+        if paths := [x.replace("%", "*") for x in words if "." in x or has_module]:
             yield " ".join([":", *paths])
 
     def expand(match: re.Match[str]) -> str:

@@ -17,7 +17,9 @@ class Syntax(Enum):
     PYTHON = auto()
     NOTEBOOK = auto()
     SCRIPT = auto()
-    """R, Ruby, Julia, YAML and others whose comments begin with #."""
+    """R, Ruby, Julia and others whose comments begin with #."""
+    CONFIGURATION = auto()
+    """It may name variables, but the files that it names do not run."""
     SIGILS = auto()
     """Perl and PHP, whose own variables look like a shell's."""
     JAVASCRIPT = auto()
@@ -32,7 +34,8 @@ _SUFFIXES = {
     Syntax.MAKE: "mk",
     Syntax.PYTHON: "py pyx smk",
     Syntax.NOTEBOOK: "ipynb",
-    Syntax.SCRIPT: "R r Rmd qmd rb jl awk tcl exs cmake yaml yml toml ini cfg",
+    Syntax.SCRIPT: "R r Rmd qmd rb jl awk tcl exs cmake",
+    Syntax.CONFIGURATION: "yaml yml toml ini cfg",
     Syntax.SIGILS: "pl pm php",
     Syntax.JAVASCRIPT: "js mjs cjs jsx ts mts cts tsx",
     Syntax.C: "c h cc cpp cxx hpp hh cu cuh go rs java kt scala groovy nf cs swift zig",
@@ -50,6 +53,7 @@ _SLASHED = rf"({_STRING}|`[^`]*+`?)|(?<![\\:])//[^\n]*+|(?<!\\)/\*.*?(?:\*/|\Z)"
 _COMMENTS = {
     Syntax.PYTHON: rf"{_DOCSTRING}|({_LONG_STRING}|{_STRING})|#[^\n]*+",
     Syntax.SCRIPT: _HASHED,
+    Syntax.CONFIGURATION: _HASHED,
     Syntax.SIGILS: _HASHED + r"|(?m:^)[ \t]*+//[^\n]*+",
     Syntax.JAVASCRIPT: _SLASHED,
     Syntax.C: _SLASHED,
@@ -68,9 +72,22 @@ _FIELD = r"(?m)^[ \t]++(\w++)[ \t]*+:"
 _PREFIX = r"""['"`]([A-Za-z]\w*_)(?:['"{%]|\$\{)"""
 _SUFFIX = r"\.(?:" + "|".join(suffix[1:] for suffix in SYNTAX_BY_SUFFIX) + r")(?![\w.(])"
 _PYTHON_IMPORT = (
-    r"(?:from[ \t]++([\w.]++)[ \t]++)?import[ \t]++(\([\w\s,]*+|[\w., \t]++)"
-    r"""|(?:import_module\(|__import__\(|-m['", ])['", ]*+([\w.]++)"""
+    r"[\n;:][ \t]*+(?:from[ \t]++([\w.]++)[ \t]++)?import[ \t]++(\([\w\s,]*+|[\w.,* \t]++)"
 )
+_NAMED_MODULE = r"""(?:import_module\(|__import__\(|-m['", ])['", ]*+([\w.]++)"""
+_LOADERS = (
+    "subprocess",
+    "system(",
+    "popen(",
+    "exec",
+    "runpy",
+    "import_",
+    "importlib",
+    "shell",
+    "\n!",
+    "\n%",
+)
+"""Without one of these, a script's name in Python code is only data."""
 _REQUIRED = r"""(?:require\w*+|from|import)\s*+\(?\s*+['"]([\w@./-]++)|use[ \t]++([A-Z][\w:]*+)"""
 _NEARBY_CHARS = 200
 
@@ -97,7 +114,7 @@ class Source:
             text, syntax = _join_cells(text), Syntax.PYTHON
         if syntax in _COMMENTS:
             text = re.sub(_COMMENTS[syntax], r"\1", text, flags=re.DOTALL)
-        self._text = text
+        self._text = text = f"\n{text}"
         self.syntax = syntax
         self._names = [name for name in names if name in text]
         self._all_names = names
@@ -152,12 +169,19 @@ class Source:
                     yield name, True
 
     def _refer(self, text: str, position: int) -> Reference:
+        if not self._assigned_at:
+            return Reference(text, frozenset())
         assigned = (name for name, end in self._assigned_at.items() if end <= position)
         return Reference(text, frozenset(assigned))
 
     def list_paths(self) -> Iterator[Reference]:
         """The names of source files, as in `source("util.R")` or `#include "util.h"`."""
+        if self.syntax is Syntax.CONFIGURATION:
+            return
+        may_run = self.syntax is not Syntax.PYTHON or any(x in self._text for x in _LOADERS)
         for match in re.finditer(_SUFFIX, self._text):
+            if not (may_run or SYNTAX_BY_SUFFIX[match[0]] is Syntax.CONFIGURATION):
+                continue
             before = self._text[max(0, match.start() - _NEARBY_CHARS) : match.start()]
             stem = re.match(r"[\w./+@-]*", before[::-1])
             assert stem is not None
@@ -165,7 +189,7 @@ class Source:
 
     def list_required(self) -> Iterator[Reference]:
         """The paths that JavaScript, Ruby, Lua or Perl loads, which may lack their suffixes."""
-        if self.syntax not in (Syntax.PYTHON, Syntax.C):
+        if self.syntax not in (Syntax.PYTHON, Syntax.C, Syntax.CONFIGURATION):
             for match in re.finditer(_REQUIRED, self._text):
                 yield self._refer(match[1] or match[2].replace("::", "/"), match.start())
 
@@ -175,11 +199,14 @@ class Source:
             return
         for match in re.finditer(_PYTHON_IMPORT, self._text):
             package = match[1] or ""
-            parts = (match[2] or match[3]).lstrip("(").split(",")
+            parts = match[2].lstrip("(").split(",")
             members = [part.split()[0] for part in parts if part.strip()]
             lead = package if package.endswith(".") or not package else f"{package}."
-            for module in filter(None, (package, *(lead + member for member in members))):
-                yield self._refer(module, match.start())
+            for member in members:
+                yield self._refer(lead + member, match.end())
+        if any(word in self._text for word in ("import_", "-m")):
+            for match in re.finditer(_NAMED_MODULE, self._text):
+                yield self._refer(f"{match[1]}.__main__", match.start())
 
     def list_search_folders(self) -> list[str]:
         """The strings that it may add to Python's `sys.path`."""

@@ -53,6 +53,7 @@ _IMPLIED_SUFFIXES = ("", ".js", ".ts", ".mjs", ".cjs", ".tsx", "/index.js", "/in
 _COMPILED_SUFFIXES = (".c", ".cc", ".cpp", ".cu")
 _STEP_BYTES = 64
 """What following one word or import costs of the search's limit, since it may ask the disk."""
+_STATEMENT_BYTES = 512
 _THE_COMMAND = "the command"
 
 
@@ -67,8 +68,8 @@ class _Context(NamedTuple):
     def folders(self) -> tuple[str, ...]:
         return (self.folder, os.path.dirname(self.file)) if self.file else (self.folder,)
 
-    def add(self, assigned: Iterable[str]) -> "_Context":
-        return self._replace(assigned=self.assigned.union(assigned))
+    def add(self, assigned: Collection[str]) -> "_Context":
+        return self._replace(assigned=self.assigned.union(assigned)) if assigned else self
 
 
 class VariableSearch:
@@ -203,7 +204,7 @@ class VariableSearch:
     def _search_shell(self, script: str, context: _Context) -> None:
         first_folder = context.folder
         for words, reads, exported, document in list_statements(script, self._names):
-            if not self.files.charge(_STEP_BYTES):
+            if not self.files.charge(_STATEMENT_BYTES):
                 return
             for name in reads:
                 self._note(name, context)

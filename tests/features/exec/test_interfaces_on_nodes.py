@@ -9,6 +9,7 @@ import subprocess
 import sys
 import tarfile
 import tomllib
+from functools import partial
 from importlib.metadata import distribution
 from subprocess import PIPE
 
@@ -23,10 +24,12 @@ from econode import async_commands, commands
 from econode.formats.commands.messages import Done, Forget
 from econode.formats.commands.queue_messages import Follow, Following
 from econode.machine.package_index import find_uv
+from econode.workspace import Workspace
 from node.features.pooling.exec.commands.connection import open_link
 from node.home.folder import Home
 from node.problem import Problem
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.features.exec.home_system import converse
 from tests.features.exec.oracle import Oracle
 from tests.features.exec.test_on_nodes import ECONODE, GATED, lab, user  # noqa: F401
 from tests.features.exec.trips import shell
@@ -187,6 +190,60 @@ def connect_agent(user, *options):
 async def call(client, tool, **arguments):
     result = await client.call_tool(tool, arguments)
     return result.content[0].text if result.is_error else result.structured_content
+
+
+def test_a_named_variable_goes_or_stays_only_by_an_answer(user):
+    def sweep(*options):
+        user.type("exec", "-y", "--each", "list", "--resume", *options, "sh", "a.sh")
+        return (user.folder / "1.csv").read_text()
+
+    shell(user.folder, "echo 'echo ${SCALE:-1} | tee $1.csv' >a.sh; echo 1 >list")
+    user.variables["SCALE"] = "1000"
+    assert "--no-env SCALE" in user.sh("sh a.sh x", code=125)[1]
+    assert not (user.folder / "x.csv").exists()
+    assert user.sh("sh a.sh x", "--no-env", "SCALE")[0] == "1\n"
+    assert "asks   the variable SCALE" in user.type("exec", "--dry-run", "sh", "a.sh")[0]
+    code, _ = converse(
+        [ECONODE, "exec", "sh", "a.sh", "x"], "y", cwd=user.folder, env=user.variables
+    )
+    assert (code, (user.folder / "x.csv").read_text()) == (0, "1000\n")
+    assert sweep() == "1000\n"
+    user.variables["SCALE"] = "2000"
+    assert sweep() == "2000\n"
+    user.type("exec", "--forget", "-y")
+    user.sh("sh a.sh x", code=125)
+
+
+@pytest.mark.full
+def test_a_detached_a_following_and_a_checked_command_get_an_agreed_variable(user):
+    user.variables["SCALE"] = "1000"
+    line = [ECONODE, "exec", "printenv", "SCALE"]
+    assert converse(line, "y", cwd=user.folder, env=user.variables)[0] == 0
+    first = user.sh("echo $SCALE >a.csv", "--detach")[0].strip()
+    assert user.sh("cat a.csv; echo $SCALE", "--after", first)[0] == "1000\n1000\n"
+    assert user.sh("echo $SCALE", "--check")[0] == "1000\n"
+
+
+@pytest.mark.full
+async def test_a_programs_own_env_is_the_answer_for_a_command_and_a_step(lab, user, monkeypatch):
+    monkeypatch.setenv("SCALE", user.variables.setdefault("SCALE", "1000"))
+    line, captured = "echo ${SCALE:-1}", {"shell": True, "capture_output": True, "text": True}
+    with Workspace(yes=True, cores=1) as space:
+        for run in (
+            space.run,
+            partial(commands.run, yes=True),
+            partial(commands.run, inside=space.job),
+        ):
+            with pytest.raises(econode.CommandFailed, match=r"env=\{'SCALE'"):
+                run(line, **captured)
+            assert run(line, env={}, **captured).stdout == "1\n"
+    with Workspace(env={"SCALE": "2"}) as space:
+        assert space.run(line, **captured).stdout == "2\n"
+    async with connect_agent(user, "--folder", ".", "--partner", lab.peer_ids["seller"]) as agent:
+        for way in ({}, {"workspace": True}):
+            assert '"env": {"SCALE"' in await call(agent, "run_command", command=line, **way)
+            done = await call(agent, "run_command", command=line, env={"SCALE": "3"}, **way)
+            assert done["output"] == "3\n"
 
 
 async def test_an_agent_reads_long_output_resumes_a_job_and_cannot_widen_its_reach(lab, user):
