@@ -18,7 +18,6 @@ from econode.folders.scope import ExtraKind
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.project.home_variables import is_setting
-from econode.project.variable_search import VariableSearch
 from econode.text.wording import Text, flag
 
 UNANSWERED = "unsent-variable"
@@ -97,6 +96,8 @@ class Variables:
         self._sources: dict[str, str] = {}
         self._is_cut = False
         if names and not terms.is_answered:
+            from econode.project.variable_search import VariableSearch  # slow to import
+
             roots = list(map(os.fsdecode, terms.roots))
             search = VariableSearch(names, os.fsdecode(terms.working_folder), roots)
             self._sources = search.find(chain([argv], _list_commands(argv, inputs)))
