@@ -49,7 +49,8 @@ class CommandOptions(TypedDict, total=False):
         time_limit: Send TERM after this run time, and kill a minute later. In seconds.
         retry: Begin again after a partner's reboot or failure.
         verify: Also run it at another owner's machine, and compare first.
-        env: Send these environment variables. Your others stay here.
+        env: Send these environment variables. Without it, a command is refused if its code names a
+            variable that is set here.
         tools: Bring a missing program from conda-forge: make, r-base.
         system: Run in a copy of this machine's system, which the partner can read, or in the
             partner's. Default: as answered before.

@@ -42,7 +42,7 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
 
 def _forget(job: OpenJob) -> int:
     from econode.exec.deliver.erasure import forget_project
-    from econode.exec.pack.variables import forget_answers
+    from econode.exec.describe.variables import forget_answers
 
     known = job.consent.list_sellers()
     try:

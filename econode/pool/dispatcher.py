@@ -139,7 +139,7 @@ class Dispatcher:
 
     def _begin(self, actions: list[Action], can_repeat: bool) -> list[Action]:
         """Do what must precede the Executor's end, and return the remaining actions."""
-        remaining = []
+        remaining: list[Action] = []
         for action in actions:  # the list grows meanwhile
             for item in _list_begun(action):
                 cast(Call, item).future.mark_running()

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from msgspec.structs import replace
 
 from econode.exec import transfer
+from econode.exec.describe.variables import UNANSWERED, Variables, read_terms
 from econode.exec.display import make_reading_meter
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
@@ -17,7 +18,6 @@ from econode.exec.pack.environment import Environment, SystemFiles, combine, pac
 from econode.exec.pack.notices import JOBS_NAMED, Notices
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.pack.question import Question
-from econode.exec.pack.variables import UNANSWERED, Variables, read_terms
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import note_size

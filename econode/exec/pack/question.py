@@ -6,8 +6,8 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, S
 from functools import partial
 from typing import TYPE_CHECKING
 
+from econode.exec.describe.variables import Variables
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
-from econode.exec.pack.variables import Variables
 from econode.exec.path_names import PathNames
 from econode.exec.place.system_choice import SystemChooser, SystemUse
 from econode.folders.consent import Consent, read_sellers

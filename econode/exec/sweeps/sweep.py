@@ -13,6 +13,7 @@ from econode.exec import routes
 from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
+from econode.exec.describe.variables import Variables, read_terms
 from econode.exec.inputs.confinement import read_checked
 from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
@@ -20,7 +21,6 @@ from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo, Parcel
-from econode.exec.pack.variables import Variables, read_terms
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties

@@ -1,4 +1,4 @@
-"""Decides on the variables that a step names, as `pack.variables` does for a whole command."""
+"""Decides on the variables that a step names, as `describe.variables` does for a whole command."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -8,9 +8,9 @@ from msgspec.structs import replace
 
 from econode.exec.deliver.earlier_command import find_project
 from econode.exec.describe.option import Interface
+from econode.exec.describe.variables import SearchTerms, Variables, load_terms
 from econode.exec.display import Display, shorten
 from econode.exec.link import Link
-from econode.exec.pack.variables import SearchTerms, Variables, load_terms
 from econode.schemas.jobs import JobShown
 
 

@@ -15,9 +15,9 @@ from econode.exec.deliver.failure_hints import FailureHints
 from econode.exec.deliver.reporter import Reporter
 from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
+from econode.exec.describe.variables import Variables, read_terms
 from econode.exec.display import Display
 from econode.exec.pack.question import Question
-from econode.exec.pack.variables import Variables, read_terms
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import GitView, load_baseline
 from econode.folders.consent import Consent, note_sellers

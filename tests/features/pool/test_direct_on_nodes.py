@@ -23,7 +23,6 @@ from econode.formats.direct_packs import SUBPROTOCOL
 from econode.pool import explaining
 from econode.pool.local.own_machine import OwnWorker
 from econode.pool.remote.partners import PATH
-from econode.pool.scheduling.checking import Checking
 from econode.pool.scheduling.idleness import Idle, Idleness
 from econode.pool.scheduling.records import Records
 from econode.pool.scheduling.sampling import Sampling
@@ -224,9 +223,10 @@ def test_a_late_difference_takes_back_the_unchecked_results(open_pool, monkeypat
             assert not is_read or wrong[0].result() == b"g"
             monkeypatch.setattr(Records, "draw_sample", lambda _, __, items, *___: list(items))
             monkeypatch.setattr(Sampling, "has_room", lambda *_: True)
-            monkeypatch.setattr(Checking, "_run_instead_of_study", lambda *_: False)
+            state = pool._dispatcher.scheduler.state  # the seller's result must come first
+            state.policy = state.policy._replace(checks_early=False)
             wait([pool.submit(label, b"UNIT")])
-            wait_until(lambda: len(told), "the warning", 60)
+            wait_until(lambda: len(told), "the warning", 30)
     assert is_read or [future.result() for future in wrong] == [b"mg"] * 3
 
 

@@ -10,10 +10,10 @@ import typer
 
 from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
+from econode.exec.describe.variables import Variables, read_terms
 from econode.exec.display import Display
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.question import describe_files
-from econode.exec.pack.variables import Variables, read_terms
 from econode.exec.path_names import PathNames
 from econode.folders.consent import Consent
 from econode.folders.project import Project
