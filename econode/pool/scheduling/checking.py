@@ -41,6 +41,7 @@ from econode.pool.scheduling.roster import Roster
 from econode.pool.scheduling.sampling import SHORT_SECONDS, Sampling, estimate_seconds
 from econode.pool.scheduling.state import State
 
+_DIFFERED = "gave another result on a partner"
 Agree = Callable[[Workload, Any, Any], bool]
 """Whether two sellers' results are equal in their stable parts, within the job's tolerance."""
 
@@ -413,6 +414,8 @@ class Checking:
         account = check.account
         if check.is_doubtful and account.released and account.workload.error is None:
             self._distrust_seller(account)
+            if account.workload.runs_here:
+                self._state.place(account.workload, Placement.HOME, _DIFFERED)
             peer = account.seller.peer
             reason = (
                 f"{account.workload.name} gives another result on worker {peer} than on this"
@@ -463,7 +466,7 @@ class Checking:
         workload = account.workload
         workload.error = workload.error or error
         placement = Placement.HOME if workload.runs_here else Placement.NOWHERE
-        state.place(workload, placement, "gave another result on a partner")
+        state.place(workload, placement, _DIFFERED)
         self._distrust_seller(account)
         state.actions.append(Recall(workload, None, workload.error or workload.reason))
         for other in workload.accounts.values():

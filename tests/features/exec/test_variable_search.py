@@ -125,7 +125,7 @@ def test_a_word_that_is_not_read_from_the_environment_is_not_found(tmp_path, lin
     assert search(tmp_path, line, files) == ({}, False)
 
 
-@pytest.mark.skipif(not shutil.which("cc"), reason="no C compiler")
+@pytest.mark.skipif(not shutil.which("cc"), reason="this system lacks the program cc")
 def test_a_compiled_program_is_searched(tmp_path):
     search(tmp_path, "true", {"a.c": IN_C})
     subprocess.run(["cc", "a.c", "-o", "a"], cwd=tmp_path / "project", check=True)
