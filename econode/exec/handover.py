@@ -47,9 +47,10 @@ class CommandOptions(TypedDict, total=False):
         memory: The memory to reserve. For example, 8GiB.
         gpus: The GPUs to reserve. Default: all granted; in a sweep, 1.
         time_limit: Send TERM after this run time, and kill a minute later. In seconds.
-        retry: Begin again after a partner's reboot or failure.
+        retry: Continue from its files after a partner's reboot or failure.
         verify: Also run it at another owner's machine, and compare first.
-        env: Send these environment variables. Your others stay here.
+        env: Send these environment variables. Without it, a command is refused if its code names a
+            variable that is set here.
         tools: Bring a missing program from conda-forge: make, r-base.
         system: Run in a copy of this machine's system, which the partner can read, or in the
             partner's. Default: as answered before.
@@ -156,7 +157,7 @@ def make_start_request(
         return encode_start(_describe(given, argv=argv))
     if others := given.keys() - {"inside", "env"}:
         raise ValueError(f"a step has its job's partner, files and limits: omit `{min(others)}`")
-    return make_step_request(given["inside"], argv, given.get("env", {}))
+    return make_step_request(given["inside"], argv, given.get("env"))
 
 
 def make_workspace_request(idle_s: int, options: CommandOptions) -> dict[str, Any]:
@@ -184,7 +185,7 @@ def encode_start(options: Options) -> dict[str, Any]:
 
 
 def make_step_request(
-    job: str, argv: Sequence[str], variables: Mapping[str, str]
+    job: str, argv: Sequence[str], variables: Mapping[str, str] | None
 ) -> dict[str, Any]:
     return {"action": "step", "job": job, "argv": argv, "variables": variables}
 

@@ -7,11 +7,13 @@ import os
 import signal
 import time
 from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
 
 from econode.exec import routes
 from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
+from econode.exec.describe.variables import Variables, read_terms
 from econode.exec.inputs.confinement import read_checked
 from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
@@ -72,9 +74,14 @@ class Sweep:
         self.entry_point = entry_point
         options = job.options
         self.cores = options.cores or 1
-        self.resume_log = ResumeLog(os.getcwdb(), name_topic(options, job.consent.token))
         self.chain = resolve_after(job)
         self.items = self._read_items(given)
+        texts = (item.text for item in self.items)
+        self._variables = Variables(read_terms(options, job.consent), options.argv, texts)
+        # A run with another value of a variable is another command, which `--resume` repeats.
+        valued = replace(options, variables={**self._variables.named, **options.variables})
+        self.resume_topic = name_topic(valued, job.consent.token)
+        self.resume_log = ResumeLog(os.getcwdb(), self.resume_topic)
         self._earlier = list_earlier(
             self.resume_log, name_source(options), self.items, self._open_earlier
         )
@@ -240,7 +247,7 @@ class Sweep:
         chained_jobs = [*(self.chain.predecessors if self.chain else ())]
         for each in self._earlier if self.job.options.resumes else ():
             chained_jobs += list_followers(each.project.history, each.short_id)
-        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs))
+        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs, self._variables))
 
 
 class PackedSweep:
