@@ -4,6 +4,7 @@ import os
 import time
 from dataclasses import replace
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -13,6 +14,7 @@ from econode.folders.continuing import Continuation
 from econode.folders.judging import RunEnd
 from econode.folders.local_tree import LocalTree
 from econode.folders.placing import Report
+from econode.problem import Problem
 from tests.features.exec.oracle import SOURCES, Oracle
 from tests.features.exec.trips import Trip
 
@@ -66,6 +68,22 @@ class WithoutNodes:
 
     def restart(self, job):
         job[0].checkout = self.trip.check_out(job[0].shipment)
+
+    def run_with(self, script, name, value, is_sent):
+        """Only a terminal that answers yes sends the variable."""
+        trip = self.trip
+        answer, trip.screen.answer = trip.screen.answer, "y" if is_sent else None
+        trip.argv = ["sh", "-c", script]
+        try:
+            with mock.patch.dict(os.environ, {name: value}):
+                trip.send()
+                sent = trip.variables.choose([trip.job.seller])
+        except Problem as problem:
+            self.exit_code = 125
+            return problem.detail
+        finally:
+            trip.screen.answer, trip.argv = answer, ["sh"]
+        return self.finish((trip.job, "".join(f"{x}={y}; " for x, y in sent.items()) + script))[1]
 
     def pass_weeks(self, _, weeks):
         """The project's records and backups expire when it is next opened."""
