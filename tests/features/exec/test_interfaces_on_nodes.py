@@ -204,7 +204,10 @@ def test_a_named_variable_goes_or_stays_only_by_an_answer(user):
     assert user.sh("sh a.sh x", "--no-env", "SCALE")[0] == "1\n"
     assert "asks   the variable SCALE" in user.type("exec", "--dry-run", "sh", "a.sh")[0]
     code, _ = converse(
-        [ECONODE, "exec", "sh", "a.sh", "x"], "y", cwd=user.folder, env=user.variables
+        [ECONODE, "exec", "--no-system", "sh", "a.sh", "x"],
+        "y",
+        cwd=user.folder,
+        env=user.variables,
     )
     assert (code, (user.folder / "x.csv").read_text()) == (0, "1000\n")
     assert sweep() == "1000\n"
@@ -217,7 +220,7 @@ def test_a_named_variable_goes_or_stays_only_by_an_answer(user):
 @pytest.mark.full
 def test_a_detached_a_following_and_a_checked_command_get_an_agreed_variable(user):
     user.variables["SCALE"] = "1000"
-    line = [ECONODE, "exec", "printenv", "SCALE"]
+    line = [ECONODE, "exec", "--no-system", "printenv", "SCALE"]
     assert converse(line, "y", cwd=user.folder, env=user.variables)[0] == 0
     first = user.sh("echo $SCALE >a.csv", "--detach")[0].strip()
     assert user.sh("cat a.csv; echo $SCALE", "--after", first)[0] == "1000\n1000\n"
