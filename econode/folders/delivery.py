@@ -21,6 +21,7 @@ from econode.folders.judging import EmptyFate, Incoming, Judge, Run, RunEnd
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
 from econode.folders.placing import Placer, Report, Step, name_placed_topic
 from econode.folders.project import LocalChunks, Project
+from econode.folders.repository import TrackedPaths
 from econode.folders.sent_repositories import (
     digest_references,
     has_submodule_commits,
@@ -330,24 +331,30 @@ class Delivery:
             replaceable = {}
         for path, change in incoming.items():
             replaces = change.local_fingerprint not in (b"", replaceable.get(path))
-            must_wait = replaces or self._end is RunEnd.STOPPED
             if (held := judged.get(path)) and fingerprint(held.entry) == fingerprint(change.entry):
-                change.is_unfinished = must_wait and held.is_unfinished
+                is_new_folder = change.entry.kind is Kind.FOLDER and not replaces
+                change.is_unfinished = held.is_unfinished and not is_new_folder
+            elif self._end is RunEnd.RUNNING:
+                change.is_unfinished = replaces
             else:
-                change.is_unfinished = must_wait and self._end is not RunEnd.EXITED
+                change.is_unfinished = self._end is RunEnd.STOPPED
 
     def _set_programs_aside(self, changes: Iterable[Incoming]) -> None:
         """Remove the built programs whose successors are held, so that nobody runs the old ones.
 
-        Their tool builds them again. A program that was built here during the run stays.
+        Their tool builds them again. A program that was built here during the run stays, and so
+        does one that git tracks. A seller can only guess an unsent one, so that needs more proof.
         """
         held = [x for x in changes if x.hold and x.local_fingerprint and not x.is_unfinished]
+        held = [change for change in held if change.entry.kind is Kind.FILE]
         if not held or self._baseline.is_delivered:
             return
         from econode.project.build_folders import BuildFolders  # few deliveries need it
 
         terms = self._baseline.terms
         builds = BuildFolders(self._tree.locate, terms.working_folder)
+        marked = BuildFolders(self._tree.locate, terms.working_folder, trusts_names=False)
+        tracked = TrackedPaths()
         outdated = [
             change
             for change in held
@@ -356,7 +363,8 @@ class Delivery:
             and change.local is not None
             and (change.hold is not Hold.WITHHELD or change.local.modified_ns < terms.sent_ns)
             and not self._tree.is_linked(change.entry.path)
-            and builds.is_program(change.entry.path)
+            and (marked if change.hold is Hold.WITHHELD else builds).is_program(change.entry.path)
+            and self._tree.locate(change.entry.path) not in tracked
         ]
         for change in outdated:
             change.local = Entry(change.entry.path, Kind.DELETED)

@@ -6,6 +6,8 @@ and those that are still held.
 
 from collections.abc import Collection, Iterable
 
+import msgspec
+
 from econode.folders.baseline import Baseline
 from econode.folders.continuing import Continuation
 from econode.folders.held import Held, HeldResults, get_job
@@ -13,10 +15,11 @@ from econode.folders.history import History
 from econode.folders.inheriting import find_successor
 from econode.folders.local_tree import LocalTree, fingerprint
 from econode.folders.outdated import OutdatedFiles
-from econode.folders.placing import name_undo_topic
+from econode.folders.placing import Former, name_undo_topic
 from econode.folders.project import Project
 from econode.folders.scanning import Scan
-from econode.formats.commands.manifest import list_parents
+from econode.formats.commands.manifest import Kind, list_parents
+from econode.project.filtering import Omission, judge_name
 from econode.project.policy import Hold
 
 
@@ -38,18 +41,27 @@ def list_followed(history: History, job: str) -> set[str]:
 def add_unsent_results(project: Project, scan: Scan, job: str, continuation: Continuation) -> None:
     """Add the followed jobs' results that the scan has left out, and that are still as they came.
 
-    Only what a delivery has written goes, so no seller can get a file of the user's by naming it.
+    Only what a run has made goes, so no seller can get a file of the user's by naming it.
     The caller holds the folder's lock. Raises OSError or Problem.
     """
     history, tree = project.history, LocalTree(project, scan.links)
     for earlier in list_followed(history, job) if scan.left else ():
-        for path in history.read(name_undo_topic(earlier)).keys() - continuation.overlay.keys():
-            if scan.left.keys().isdisjoint((path, *list_parents(path))):
+        for path, data in history.read(name_undo_topic(earlier)).items():
+            former = msgspec.msgpack.decode(data, type=Former)
+            was_users = former.kind is Kind.FILE and not former.delivered
+            if was_users or path in continuation.overlay or not _is_merely_ignored(path, scan):
                 continue
             written = history.get("delivered", path)
             if written and (entry := tree.read(path)) and fingerprint(entry) == written:
                 continuation.overlay[path] = entry
                 continuation.inherited.add(path)
+
+
+def _is_merely_ignored(path: bytes, scan: Scan) -> bool:
+    """Whether a path stays at home, and no part of it is named like a secret."""
+    omissions = {scan.left.get(each) for each in (path, *list_parents(path))} - {None}
+    is_secret = Omission.SECRET in map(judge_name, path.split(b"/"))
+    return bool(omissions) and omissions <= {Omission.IGNORED, Omission.HIDDEN} and not is_secret
 
 
 def find_lacking(

@@ -32,7 +32,7 @@ def leave_there(project: Project, paths: Iterable[bytes], is_owner: bool = True)
     The owner's word holds for all tokens, and a token's for its own jobs.
     """
     topic = LEFT_THERE_TOPIC if is_owner else project.history.own(LEFT_THERE_TOPIC)
-    project.history.put(topic, dict.fromkeys(map(_drop_numbers, paths), b""))
+    project.history.put(topic, dict.fromkeys(paths, b""))
 
 
 def _drop_numbers(path: bytes) -> bytes:
@@ -48,6 +48,7 @@ class OutdatedFiles:
         self._tree = LocalTree(project, terms.links)
         self._builds = BuildFolders(self._tree.locate, terms.working_folder)
         self._left_there = project.history.read_inherited(LEFT_THERE_TOPIC).keys()
+        self._series_left_there = set(map(_drop_numbers, self._left_there))
         self._index = cache(self._index_folder)
         self._has_kin = cache(self._search_kin)
 
@@ -59,15 +60,20 @@ class OutdatedFiles:
         return not (self._builds.is_working_file(path) or self._is_left_there(path))
 
     def _is_left_there(self, path: bytes) -> bool:
-        keys = map(_drop_numbers, (b"", path, *list_parents(path)))
-        return bool(self._left_there) and not self._left_there.isdisjoint(keys)
+        """A name that differs by a number counts if it is new. Else it may be another study's."""
+        places = (b"", path, *list_parents(path)) if self._left_there else ()
+        is_in_series = not self._series_left_there.isdisjoint(map(_drop_numbers, places))
+        is_new_in_series = is_in_series and not os.path.lexists(
+            os.path.join(self._project.prefix, path)
+        )
+        return is_new_in_series or not self._left_there.isdisjoint(places)
 
     def list_inside(self, records: Iterable[Held]) -> set[bytes]:
         """The paths of the held changes for which old files would pass."""
-        return {x.entry.path for x in records if self.is_needed(x) and self._is_outdated(x.entry)}
+        return {x.entry.path for x in records if self.is_needed(x) and self._is_outdated(x)}
 
-    def _is_outdated(self, entry: Entry) -> bool:
-        path = entry.path
+    def _is_outdated(self, held: Held) -> bool:
+        entry, path = held.entry, held.entry.path
         if self._tree.exists(path):
             if is_folder(self._tree.locate(path)):  # its files speak for it
                 return entry.kind in (Kind.FILE, Kind.LINK)
@@ -76,8 +82,12 @@ class OutdatedFiles:
             return False
         *folders, name = path.split(b"/")
         # Programs name their folders by a counter, the time or chance: run2, 2027-01-08, 3f9a.
-        shape = tuple(_ANY_FOLDER if _NUMBER.search(x) else x for x in folders)
-        return any(self._has_kin(shape, kind) for kind in _list_kinds(name))
+        shape = [_ANY_FOLDER if _NUMBER.search(x) else x for x in folders]
+        if may_be_checkpoint(os.fsdecode(name)):  # or by random words: runs/calm-owl
+            shape[1:] = [_ANY_FOLDER] * len(shape[1:])
+        # A stopped run's finished files wait too, and a step would miss them among the later ones.
+        kinds = [*_list_kinds(name), *[_name_format(name)] * held.is_unfinished]
+        return any(self._has_kin(tuple(shape), kind) for kind in kinds)
 
     def _search_kin(self, shape: tuple[bytes, ...], kind: bytes) -> bool:
         """Whether any folder of this shape has a file of this kind."""
@@ -93,13 +103,19 @@ class OutdatedFiles:
             for path in self._tree.list_names(folder):
                 name = os.path.basename(path)
                 is_subfolder = is_folder(self._tree.locate(path))
-                for key in (name, _ANY_FOLDER) if is_subfolder else _list_kinds(name):
+                kinds = {*_list_kinds(name), _name_format(name)}
+                for key in (name, _ANY_FOLDER) if is_subfolder else kinds:
                     index[key].append(path)
         return index
 
     def list_outside(self, results: Mapping[bytes, Entry | None]) -> set[bytes]:
         """The locations outside the project at which this machine has other files than the run
-        has left. `results` has each by the seller's name, with None if it was discarded."""
+        has left. `results` has each by the seller's name, with None if it was discarded.
+
+        A token reaches only the project, and must not learn what lies outside.
+        """
+        if self._project.history.token:
+            return set()
         needed = {
             os.path.expanduser(name) if name.startswith(b"~/") else name: entry
             for name, entry in results.items()
@@ -129,4 +145,8 @@ def _list_kinds(name: bytes) -> Iterator[bytes]:
     if suffix and _NUMBER.search(stem):
         yield b"/numbered " + suffix
     if may_be_checkpoint(os.fsdecode(name)):
-        yield b"/checkpoint " + suffix
+        yield _name_format(name)
+
+
+def _name_format(name: bytes) -> bytes:
+    return b"/format " + (os.path.splitext(name)[1] or name)

@@ -11,6 +11,7 @@ from functools import cache
 
 from econode.formats.commands.manifest import list_parents
 from econode.project.build_state import is_build_state
+from econode.project.saved_models import is_model
 from econode.text.patterns import compile_later
 
 _MARKS = (b"CMakeCache.txt", b"build.ninja", b"config.status", b".rustc_info.json")
@@ -29,19 +30,28 @@ _WORKING_FILES = compile_later(
     rb"|generated(-test)?-sources|intermediates|[^/]+\.p)(/|$))"
 )
 """The parts of a build folder that only its tool reads, which knows whether they are current."""
-_PROGRAM_NAME = compile_later(rb"\.(o|obj|rlib|jar|war|class|beam|exe|dll)$")
+_MAGICS_BY_SUFFIX = {
+    b".jar": b"PK",
+    b".war": b"PK",
+    b".exe": b"MZ",
+    b".dll": b"MZ",
+    b".beam": b"FOR1",
+}
 _PROGRAM_MAGICS = (b"\x7fELF", b"!<arch>\n", b"\0asm", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 _CACHE = compile_later(
     rb"(?i)(^|/)(\.[^/]*cache[^/]*|__(pycache|marimo)__|\.(hypothesis|gradle|turbo|rhistory))(/|$)"
-    rb"|\.(pyc|nbi|nbc|tsbuildinfo)$"
+    rb"|(^|/)\.(ipynb_checkpoints|virtual_documents)/|\.(pyc|nbi|nbc|tsbuildinfo)$"
 )
 
 
 class BuildFolders:
     """`locate` gives a path's location. A project's tops, such as `working_folder`, hold sources
-    too, and so are never build folders."""
+    too, and so are never build folders. Unless it `trusts_names`, only a tool's marks count."""
 
-    def __init__(self, locate: Callable[[bytes], bytes], working_folder: bytes) -> None:
+    def __init__(
+        self, locate: Callable[[bytes], bytes], working_folder: bytes, trusts_names: bool = True
+    ) -> None:
+        self._recipes = _RECIPES if trusts_names else {}
         self._locate = locate
         self._is_build_folder = cache(self._has_marks)
         self._tops = set(list_parents(working_folder))
@@ -49,7 +59,7 @@ class BuildFolders:
     def _has_marks(self, folder: bytes) -> bool:
         parent, name = os.path.split(folder)
         marks = [os.path.join(folder, mark) for mark in _MARKS]
-        marks += [os.path.join(parent, recipe) for recipe in _RECIPES.get(name, ())]
+        marks += [os.path.join(parent, recipe) for recipe in self._recipes.get(name, ())]
         return folder not in self._tops and any(map(self._has_content, marks))
 
     def _has_content(self, path: bytes) -> bool:
@@ -67,8 +77,9 @@ class BuildFolders:
         """Whether only a tool reads a path: a cache, or the state in a build folder."""
         if _CACHE.search(path):
             return True
-        inner = self._find_inner_path(path)
-        return inner is not None and bool(_WORKING_FILES.search(inner) or is_build_state(inner))
+        if (inner := self._find_inner_path(path)) is None or is_model(os.fsdecode(inner)):
+            return False
+        return bool(_WORKING_FILES.search(inner) or is_build_state(inner))
 
     def is_program(self, path: bytes) -> bool:
         """Whether this machine has a compiled program or library there, in a build folder."""
@@ -79,5 +90,6 @@ class BuildFolders:
             if stat.S_ISREG(os.lstat(location).st_mode):
                 with open(location, "rb") as file:
                     head = file.read(8)
-                return bool(_PROGRAM_NAME.search(path)) or head.startswith(_PROGRAM_MAGICS)
+                suffix = os.path.splitext(path)[1]
+                return head.startswith(_MAGICS_BY_SUFFIX.get(suffix, _PROGRAM_MAGICS))
         return False

@@ -59,6 +59,12 @@ def may_be_checkpoint(name: str) -> bool:
     return bool(_WEIGHTS.search(name) or _ARRAYS.search(name))
 
 
+def is_model(path: str) -> bool:
+    """Whether a file's format, or its name within a format of arrays, is that of a model."""
+    name = os.path.basename(path)
+    return bool(_WEIGHTS.search(name) or (_ARRAYS.search(name) and _MODEL_WORD.search(name)))
+
+
 class ModelFinder:
     """`exists` says whether any version of the project has a path.
 

@@ -138,7 +138,7 @@ def test_a_kernel_outlasts_an_outage_and_its_notebook_comes_home(lab, user, cont
         choose_in_file_menu(page, "docmanager:save")
     choose_in_file_menu(page, "filemenu:shutdown")
     page.locator(".jp-Dialog").get_by_role("button", name="Shut Down").click()
-    assert process.wait(WAIT_S) == 0, log.read_text()
+    assert process.wait(WAIT_S) == 125, log.read_text()
 
     # New cells are source code, so those from an untrusted partner are held.
     assert json.loads(notebook.read_text()) == NOTEBOOK

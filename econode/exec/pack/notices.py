@@ -126,6 +126,9 @@ class Notices:
         if paths := continuation.list_held_paths():
             files = paths - {parent for path in paths for parent in list_parents(path)}
             yield f"this run continues from held results: {self._names.summarize(files)}"
+        if paths := continuation.inherited:
+            files = paths - {parent for path in paths for parent in list_parents(path)}
+            yield f"results of the jobs before this one go along: {self._names.summarize(files)}"
         yield from self._describe_missing(continuation.missing)
         if jobs := [job for job in list_unfetched(self._history) if job not in chained_jobs]:
             more = f" and {len(jobs) - JOBS_NAMED:,} more" if len(jobs) > JOBS_NAMED else ""

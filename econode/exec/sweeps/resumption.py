@@ -2,7 +2,7 @@
 
 import os
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import cache
 
@@ -84,8 +84,9 @@ def find_skips(
     items: Sequence[Item],
     fill: Fill,
     open_project: Callable[[bytes], Project],
+    declined: Set[str],
 ) -> Skips:
-    """Raises Problem or OSError."""
+    """The `declined` variables will stay at home. Raises Problem or OSError."""
     records = log.read_runs()
     starts = {
         job: start for job in {x.job for x in records.values()} if (start := log.read_start(job))
@@ -108,6 +109,7 @@ def find_skips(
         written = {path for other in starts.keys() - {job} for path in starts[other].written}
         audit = Audit(present, start, records.values(), written)
         is_sufficient = start.is_checked or not options.is_checked
+        is_sufficient &= start.unsent_variables <= declined
         kept = []
         for item in succeeded:
             causes = audit.list_causes(records[item.key])

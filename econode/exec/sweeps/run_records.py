@@ -69,6 +69,8 @@ class SweepStart(msgspec.Struct, frozen=True):
     data: list[bytes]
     is_checked: bool
     written: list[bytes] = []
+    unsent_variables: frozenset[str] = frozenset()
+    """Those that the code names, and that the user has declined to send."""
 
 
 def list_versions(entries: Iterable[Entry]) -> Listing:

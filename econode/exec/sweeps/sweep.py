@@ -77,9 +77,9 @@ class Sweep:
         self.chain = resolve_after(job)
         self.items = self._read_items(given)
         texts = (item.text for item in self.items)
-        self._variables = Variables(read_terms(options, job.consent), options.argv, texts)
+        self.variables = Variables(read_terms(options, job.consent), options.argv, texts)
         # A run with another value of a variable is another command, which `--resume` repeats.
-        valued = replace(options, variables={**self._variables.named, **options.variables})
+        valued = replace(options, variables={**self.variables.named, **options.variables})
         self.resume_topic = name_topic(valued, job.consent.token)
         self.resume_log = ResumeLog(os.getcwdb(), self.resume_topic)
         self._earlier = list_earlier(
@@ -125,8 +125,10 @@ class Sweep:
             line = " skips nothing, since the jobs before this one may change any input's files"
             job.display.print_status(flag("--resume") + line)
             return self.items
+        answers = self.variables.read_answers(job.consent.list_sellers())
+        declined = {name for name, is_agreed in answers.items() if not is_agreed}
         skips = find_skips(
-            self.resume_log, job.options, self.items, self.fill_command, job.open_project
+            self.resume_log, job.options, self.items, self.fill_command, job.open_project, declined
         )
         settle_edits(skips, self.resume_log, job.options, job.display)
         for remark in skips.describe(os.getcwdb()):
@@ -247,7 +249,7 @@ class Sweep:
         chained_jobs = [*(self.chain.predecessors if self.chain else ())]
         for each in self._earlier if self.job.options.resumes else ():
             chained_jobs += list_followers(each.project.history, each.short_id)
-        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs, self._variables))
+        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs, self.variables))
 
 
 class PackedSweep:
@@ -282,7 +284,9 @@ class PackedSweep:
     def describe_start(self) -> SweepStart:
         """Without its listing."""
         scope = self.cargo.shipment.scope
-        return SweepStart(scope, {}, self._planner.list_data(), self.sweep.job.options.is_checked)
+        is_checked = self.sweep.job.options.is_checked
+        unsent = frozenset(self.sweep.variables.named.keys() - self.cargo.variables.keys())
+        return SweepStart(scope, {}, self._planner.list_data(), is_checked, [], unsent)
 
     def _stays_here(self, item: Item) -> bool:
         is_included = os.path.abspath(os.fsencode(item.text)) in self.cargo.shipment.scan.included

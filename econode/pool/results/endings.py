@@ -124,6 +124,9 @@ class CallCompleter:
 
     def _recall(self, recall: Recall, can_repeat: bool) -> list[Call]:
         taken = self.recalls.recall(recall, can_repeat)
+        if self.cache is not None:  # else the program's next run would take them from there
+            for seller in self.recalls.list_sellers(recall):
+                self.cache.invalidate_seller(seller)
         self.checks -= Counter(future.checks for future, _ in taken)
         return [repeat for _, repeat in taken if repeat is not None]
 

@@ -46,12 +46,19 @@ class Recalls:
         """The results that cannot be taken back, by their function and their seller."""
         self._unread: WeakKeyDictionary[CallFuture, _Receipt] = WeakKeyDictionary()
         self._recalls: list[Recall] = []
+        self._sources: set[tuple[Program, str]] = set()
+        """Each function, with each seller that has delivered unchecked results of it."""
         self._unreported: dict[Program, BaseException] = {}
 
     def is_recalled(self, program: Program, seller: str) -> bool:
         """Whether a result that was on its way during a recall must not be used."""
         with self._lock:
             return any(_is_covered(recall, program, seller) for recall in self._recalls)
+
+    def list_sellers(self, recall: Recall) -> set[str]:
+        """The sellers that have delivered results which a recall covers."""
+        with self._lock:
+            return {seller for x, seller in self._sources if _is_covered(recall, x, seller)}
 
     def deliver(self, call: Call, seller: str, has_files: bool, complete: partial[None]) -> None:
         """Have `complete` put an unchecked result into the call's future, and follow it there.
@@ -61,6 +68,7 @@ class Recalls:
         receipt = _Receipt(call.program, seller)
         with self._lock:
             self._count(receipt, 1)
+            self._sources.add((call.program, seller))
             for recall in self._recalls:  # it has come while the result was being saved
                 if _is_covered(recall, call.program, seller):
                     self._note_error(recall, call.program, seller)

@@ -163,7 +163,7 @@ class Desk:
             sweep.finish_without_runs()
             return
         shipment = self.send(job)
-        packed = PackedSweep(sweep, SimpleNamespace(shipment=shipment))
+        packed = PackedSweep(sweep, SimpleNamespace(shipment=shipment, variables={}))
         if sweep.chain:
             sweep.chain.plan(shipment, [], sweep.source).announce()
         inputs = [

@@ -17,7 +17,9 @@ from econode.problem import Problem
 from tests.features.exec.trips import Trip, read_tree, shell
 
 ELF = r"printf '\177ELF%s'"
-CARGO = f"echo 1 > Cargo.toml; mkdir -p target/debug/deps; {ELF} old > target/debug/app"
+CARGO = f"""
+mkdir -p target/debug/deps; echo 1 | tee Cargo.toml target/.rustc_info.json
+{ELF} old > target/debug/app"""
 REBUILD = f"mkdir -p target/debug/deps; {ELF} new | tee target/debug/deps/app-1 > target/debug/app"
 
 
@@ -35,6 +37,7 @@ def put(*paths, text="old"):
         ("out/last.pt", "out/best.pt", 125),
         ("runs/3f9a/model.pkl", "runs/77be/model.pkl", 125),
         ("runs/train/weights/best.pt", "runs/train2/weights/best.pt", 125),
+        ("runs/brave-fox/best.pt", "runs/calm-owl/best.pt", 125),
         ("migrations/0001_initial.py", "migrations/0002_users.py", 125),
         ("state_1", "state_2", 125),
         ("train.py", "model.pkl", 0),
@@ -77,12 +80,12 @@ def test_a_yes_to_the_question_gives_0(tmp_path):
 
 
 def test_what_the_user_leaves_there_does_not_count(tmp_path):
-    trip = Trip(tmp_path, put("step1.pt", "out/last.pt", "model.pkl"))
+    trip = Trip(tmp_path, put("step1.pt", "exp1/last.pt", "exp2/last.pt"))
     trip.send()
-    leave_there(trip.project, [b"out", b"step2.pt"])
-    assert trip.exit(put("step3.pt", "out/last.pt", text="new")) == 0
-    assert trip.exit(put("model.pkl", text="new")) == 125
-    assert trip.screen.problems[0].remedy.endswith("--leave model.pkl")
+    leave_there(trip.project, [b"exp1", b"step2.pt"])
+    assert trip.exit(put("step3.pt", "exp1/last.pt", text="new")) == 0
+    assert trip.exit(put("exp2/last.pt", text="new")) == 125
+    assert trip.screen.problems[0].remedy.endswith("--leave exp2")
 
 
 def test_an_old_file_outside_the_project_counts(tmp_path, monkeypatch):
@@ -96,6 +99,9 @@ def test_an_old_file_outside_the_project_counts(tmp_path, monkeypatch):
     assert trip.reporter.conclude(0, Report(outside=harmless, discarded={absent, b"3 more"})) == 0
     assert trip.reporter.conclude(0, Report(outside={b"~/other.csv": new})) == 125
     assert trip.reporter.conclude(0, Report(discarded={bytes(tmp_path / "same.csv")})) == 125
+    trip.token = "7"
+    trip.send()
+    assert trip.reporter.conclude(0, Report(outside={b"~/other.csv": new})) == 0
 
 
 @pytest.mark.parametrize("ignored", ["", "target/"])
@@ -119,6 +125,22 @@ def test_only_programs_in_the_users_own_build_folder_are_set_aside(tmp_path):
     before = read_tree(trip.home)
     assert trip.exit(f"{ELF} new > bin/tool; " + put("target/model.pt", text="new")) == 125
     assert read_tree(trip.home) == before
+
+
+@pytest.mark.parametrize(
+    ("setup", "script"),
+    [
+        ("echo build/ > .econodeignore", f"mkdir build; {ELF} new > build/lib.so"),
+        ("git init -q . 2>/dev/null; git add -A", f"{ELF} new > build/lib.so"),
+        ("true", "rm build/lib.so"),
+        ("echo mesh > build/a.obj", f"{ELF} new > build/a.obj"),
+        (put("build/tmp/model.pt"), put("build/tmp/model.pt", text="new")),
+    ],
+)
+def test_a_seller_removes_nothing_that_a_tool_may_not_build_again(tmp_path, setup, script):
+    trip = Trip(tmp_path, f"echo 1 > Makefile; mkdir build; {ELF} old > build/lib.so; {setup}")
+    before = read_tree(trip.home)
+    assert (trip.exit(script), read_tree(trip.home)) == (125, before)
 
 
 def test_a_program_that_was_built_here_meanwhile_stays(tmp_path):
@@ -152,6 +174,7 @@ def test_the_next_run_continues_from_a_stopped_one(tmp_path):
     trip = Trip(tmp_path, put("table.csv", "other.csv"))
     stop(trip, put("table.csv", "other.csv", "first.csv", text="half"))
     assert trip.exit("echo rest >> table.csv", is_trusted=True) == 125
+    assert "pass for these results: first.csv, other.csv." in trip.screen.read()
     assert list(trip.accept(".").refused) == [b"other.csv"]
     texts = [(trip.home / f"{name}.csv").read_text() for name in ("table", "other", "first")]
     assert texts == ["half\nrest\n", "old\n", "half\n"]
@@ -173,6 +196,13 @@ def test_a_follower_gets_the_results_in_an_ignored_folder_as_they_came(tmp_path)
     assert [path for path in entries if path.startswith(b"results/")] == [b"results/kept.csv"]
     undo(trip.project, first)
     assert b"results/kept.csv" not in follow(trip, "second").entries
+
+
+def test_a_follower_gets_no_secret_and_no_file_that_the_user_now_ignores(tmp_path):
+    trip = Trip(tmp_path, put("private/patients.csv") + "echo out/ > .econodeignore")
+    trip.run(put(".env", "out/credentials.json", "private/patients.csv", text="new"), True)
+    shell(trip.home, "echo private/ >> .econodeignore")
+    assert set(follow(trip, trip.job.id, seller="cy").entries) <= {b"out"}
 
 
 def test_a_seller_gets_no_withheld_file_by_guessing_it(tmp_path):

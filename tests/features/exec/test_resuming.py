@@ -1,12 +1,17 @@
 """The corner cases of `--resume` and of inherited inputs, without nodes."""
 
+from contextlib import closing
 from dataclasses import replace
 
 import pytest
+from msgspec import structs
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.inputs.inherited import add_base, describe_source, list_commands
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.sweeps.resume_log import ResumeLog, make_items, name_topic
+from econode.exec.sweeps.resumption import find_skips
 from econode.problem import Problem
 from tests.features.exec.desk import Desk
 from tests.features.exec.pipeline_oracle import Order, script
@@ -58,6 +63,21 @@ def test_after_an_edit_the_user_decides_on_the_finished_inputs(desk, edit, answe
     assert len(desk.jobs[desk.job].results) == runs
     desk.display.answer = None
     assert "all inputs have succeeded before" in run(desk, order), "the answer is kept"
+
+
+def test_inputs_run_again_once_a_declined_variable_is_sent(desk):
+    def is_skipped(declined):
+        fill = lambda item: fill_placeholders(order.argv, item.text, item.number, {})  # noqa: E731
+        items = make_items([("x", {})])
+        return bool(find_skips(log, options, items, fill, desk.trip.open_project, declined).items)
+
+    order = Order(("touch", "{}.csv"), "list")
+    run(desk, order)
+    options = Options(argv=order.argv)
+    with closing(ResumeLog(bytes(desk.folder), name_topic(options, ""))) as log:
+        start = log.read_start(desk.job)
+        log.note_start(desk.job, structs.replace(start, unsent_variables=frozenset({"SCALE"})))
+        assert [is_skipped({"SCALE"}), is_skipped(set())] == [True, False]
 
 
 def test_a_new_log_asks_nothing(desk):

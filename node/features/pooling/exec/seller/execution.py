@@ -57,8 +57,8 @@ TOO_LARGE = "the command needs more cores, memory or GPUs than it shares"
 _REVOKED = "its owner has withdrawn a right that the command had"
 _CONTINUES = "the seller's node has restarted, so the command begins again with its files"
 _BEGINS_ANEW = (
-    "the seller's node has restarted, so the command begins anew from the files that you sent;"
-    " any output above is of the lost start"
+    "the seller's node has restarted, so the command begins anew from the files that you sent,"
+    " with an empty ~/.cache; any output above is of the lost start"
 )
 _PORT_POLL_SECONDS = 2.0
 _EPHEMERAL_PORTS_FROM = 32_768
