@@ -19,7 +19,7 @@ from econode.folders.git_stand_in import SEND_HISTORY, read_unanswered
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults
 from econode.folders.judging import EmptyFate, Incoming, Judge, Run, RunEnd
 from econode.folders.local_tree import LocalTree, fingerprint, fold_case, is_folder, to_path
-from econode.folders.placing import Placer, Report, Step, name_placed_topic
+from econode.folders.placing import Placer, Report, Step, name_placed_topic, name_touched_topic
 from econode.folders.project import LocalChunks, Project
 from econode.folders.repository import TrackedPaths
 from econode.folders.sent_repositories import (
@@ -64,6 +64,7 @@ class Delivery:
         self._results = HeldResults(project)
         self.report = Report()
         self._touched_markers: list[bytes] = []
+        self._redated: dict[bytes, tuple[int, int]] = {}
         self._settled: dict[bytes, Entry] = {}
         self._end = RunEnd.EXITED
         self._placer = Placer(self._tree, run.job, self.report)
@@ -98,6 +99,17 @@ class Delivery:
                 self._settle(changes, staged, placed)
             finally:
                 self._history.put(self._placed_topic, self._placer.placed)
+                self._note_redated()
+
+    def _note_redated(self) -> None:
+        """An undo restores these times too, or a tool would take its old products for fresh."""
+        topic = name_touched_topic(self._run.job)
+        records = {}
+        for path, (old_ns, new_ns) in self._redated.items():
+            first_ns = (self._history.get(topic, path) or b"%d" % old_ns).split()[0]
+            records[path] = b"%b %d" % (first_ns, new_ns)
+        if records:
+            self._history.put(topic, records)
 
     def keep_outside(self, files: Sequence[Entry], download: Download) -> None:
         """Save what the run wrote outside the project. It is never put in place."""
@@ -452,6 +464,7 @@ class Delivery:
         is_sent = change.entry.path in self._baseline.sent
         hold = judge.apply_policy(change)
         if hold is None or (is_sent and not self._tree.is_linked(change.entry.path)):
+            self._redated[change.entry.path] = change.local.modified_ns, modified_ns
             os.utime(self._tree.locate(change.entry.path), ns=(modified_ns, modified_ns))
             if not change.entry.content:
                 self._touched_markers.append(change.entry.path)

@@ -264,7 +264,7 @@ class Judge:
 
     def _is_source(self, local: Entry, kind: FileKind, store: Store | None) -> bool:
         name = os.fsdecode(local.path)
-        if kind is FileKind.CODE or file_kinds.has_source_suffix(name):
+        if kind is FileKind.CODE or (kind > FileKind.DATA and file_kinds.has_source_suffix(name)):
             return True
         if local.kind is not Kind.FILE or store is not None:
             return False

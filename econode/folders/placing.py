@@ -108,6 +108,11 @@ def name_undo_topic(job: str) -> str:
     return f"job {job} undo"
 
 
+def name_touched_topic(job: str) -> str:
+    """The history's topic for the files that a job has only dated: their old and new times."""
+    return f"job {job} touched"
+
+
 def name_unexecutable_topic(job: str) -> str:
     """The history's topic for the files that a job has delivered without their right to run."""
     return f"job {job} unexecutable"

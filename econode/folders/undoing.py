@@ -3,13 +3,22 @@
 import os
 import shutil
 import tempfile
+from contextlib import suppress
 
 import msgspec
 
 from econode.folders.baseline import is_workspace, load_terms
 from econode.folders.held import INERT_SUFFIX, Held, HeldResults, get_job
 from econode.folders.local_tree import LocalTree, fingerprint, is_folder
-from econode.folders.placing import Former, Placer, Report, Step, name_placed_topic, name_undo_topic
+from econode.folders.placing import (
+    Former,
+    Placer,
+    Report,
+    Step,
+    name_placed_topic,
+    name_touched_topic,
+    name_undo_topic,
+)
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry, Kind
 from econode.project.file_sets import FileSets
@@ -48,6 +57,7 @@ def undo(project: Project, job: str) -> Report:
             if not is_workspace(history, job):  # whose next step takes the undo as an edit
                 restored = {path: tree.read_fingerprint(path) for path in placer.placed}
                 history.put(name_placed_topic(job), restored)
+        _restore_times(tree, job)
         _restore_held(project, job, report)
     return report
 
@@ -86,6 +96,17 @@ def _make_step(path: bytes, former: Former, copy: bytes) -> Step:
         return Step(Entry(path, former.kind, former.content))
     shutil.copy2(os.fsdecode(former.content), os.fsdecode(copy))
     return Step(Entry(path, Kind.FILE, mode=os.stat(copy).st_mode & 0o777), copy)
+
+
+def _restore_times(tree: LocalTree, job: str) -> None:
+    history = tree.project.history
+    for path, times in history.read(name_touched_topic(job)).items():
+        old_ns, new_ns = map(int, times.split())
+        location = tree.locate(path)
+        with suppress(FileNotFoundError, NotADirectoryError):
+            if not tree.is_behind_link(path) and os.lstat(location).st_mtime_ns == new_ns:
+                os.utime(location, ns=(old_ns, old_ns))
+    history.forget(name_touched_topic(job))
 
 
 def _restore_held(project: Project, job: str, report: Report) -> None:

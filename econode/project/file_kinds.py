@@ -69,7 +69,7 @@ _CHECKPOINT_SUFFIX = _compile_suffix_pattern(
 _LOADED_SUFFIX = _compile_suffix_pattern(r"py[cdoz] so(\.[0-9.]+)? cfg ini conf")
 """Even an empty file of these kinds hides a module, or the settings of a folder above."""
 _CODE_SUFFIX = _compile_suffix_pattern(r"""
-    py[iwx]? pxd ipy ipynb r [rq]md jl m rb gemspec rake p[lm] php lua tcl el vim
+    py[iwx]? pxd ipy ipynb r [rq]md jl m rb gemspec rake p[lm] php lua tcl tm el vim
     [cm]?[jt]sx? vue svelte rs go [ch](c|h|pp|xx)? cu f(90|95)? java kts? scala sbt groovy
     gradle cs swift zig hs exs? clj (ba|z|k|c|fi)?sh bat cmd ps1 vbs awk command
     mk cmake ninja bazel bzl nix smk nf tf tfvars hcl \w+proj props targets mdc code-workspace
@@ -156,6 +156,8 @@ class Classifier:
     def classify(self, name: str, content: bytes | Path | None) -> FileKind:
         """Classify a file by its relative path and its content. A folder's `content` is None."""
         parent, last = os.path.split(name)
+        if last.endswith(".ts") and content is not None and _is_tree_sequence(content):
+            last = last.removesuffix(".ts") + ".dat"
         kind = max(self._classify_parent(parent), _classify_name(last))
         if name in self._import_paths:
             return FileKind.CODE
@@ -311,6 +313,12 @@ def _classify_name(name: str) -> FileKind:
     is_hidden = name.startswith(".") and os.fsencode(name) not in HIDDEN_STORE_FILES
     is_binary = _OPAQUE_SUFFIX.search(name) or _CHECKPOINT_SUFFIX.search(name)
     return FileKind.OPAQUE if is_hidden or is_binary else FileKind.DATA
+
+
+def _is_tree_sequence(content: bytes | Path) -> bool:
+    """Whether a file has tskit's data. No TypeScript can begin with these bytes."""
+    with content.open("rb") if isinstance(content, Path) else io.BytesIO(content) as file:
+        return file.read(4) == b"\x89KAS"
 
 
 def _classify_content(name: str, content: bytes | Path) -> FileKind:

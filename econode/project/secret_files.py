@@ -60,6 +60,11 @@ _FORMATS = (
 """Whole tokens whose beginning alone would also match ordinary data."""
 _PREFIXED = compile_later(b"|".join(map(re.escape, _PREFIXES.split())))
 _FORMATTED = compile_later(rb"(?<![+/])(?:%b)" % b"|".join(_FORMATS))
+_OPENSSL_MACRO = compile_later(
+    rb"sk_[A-Z]\w{2,40}?_(?:num|value|new|reserve|free|zero|delete|push|unshift|pop|shift|insert"
+    rb"|set|find|sort|is_sorted|dup|deep_copy|[a-z]+func)(?:_[a-z]+)*"
+)
+"""Its headers name their stacks like this: `sk_ASIdOrRange_new_null`."""
 _EQUAL_LENGTH_IDS_MIN = 100
 _WORD_MASK = b"".join(b"w" if re.match(rb"[\w.~-]", bytes([x])) else b" " for x in range(256))
 """A translation table that turns a token's characters into `w`, and all others into spaces."""
@@ -237,7 +242,8 @@ def _has_provider_token(text: bytes) -> bool:
         if _FORMATTED.fullmatch(text, start, end) and not _SAMPLE.search(text, start, end):
             return True
         prefix = _PREFIXED.match(text, start)
-        if prefix and _looks_random(text[prefix.end() : end]):
+        is_token = prefix and _looks_random(text[prefix.end() : end])
+        if is_token and not _OPENSSL_MACRO.fullmatch(text, start, end):
             suspect_lengths.add(end - start)
     return bool(suspect_lengths and suspect_lengths - _find_id_lengths(text, mask))
 

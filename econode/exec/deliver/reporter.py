@@ -259,6 +259,8 @@ class Reporter:
 
     def _describe_outdated(self, records: list[Held]) -> str:
         names = self._name((held for held in records if held.is_own_source), list_paths(records))
+        if cut := list_paths([held for held in records if held.is_unfinished]):
+            names += f"; {_UNFINISHED}: {self._names.summarize(cut)}"
         return f"out of date here: {names}. {self._advise(records)}"
 
     def _advise(self, records: list[Held]) -> str:

@@ -51,7 +51,7 @@ class Skips:
     doubtful: set[Item] = field(default_factory=set)
     added: set[bytes] = field(default_factory=set)
     edited_starts: dict[str, SweepStart] = field(default_factory=dict)
-    """By job, the record of its start as if that had had the edits."""
+    """By job, the record of its start for the case that the user keeps its results."""
     held: set[bytes] = field(default_factory=set)
     repeated: int = 0
     unverified: int = 0
@@ -129,12 +129,12 @@ def find_skips(
             # A new file of data is mostly a log, a plot, or what a failed input has lacked.
             edited = {x for x in changed if x in start.listing or _may_steer(x)}
             skips.added |= changed - edited
-            if edited:
+            versions = {path: present.listing.get(path, b"") for path in edited}
+            is_settled = versions.items() <= start.kept_despite.items()
+            if edited and (options.after_edit == "redo" or not is_settled):
                 skips.edited |= edited
                 skips.doubtful.update(kept)
-                listing = start.listing | {x: present.listing.get(x, b"") for x in edited}
-                listing = {path: version for path, version in listing.items() if version}
-                skips.edited_starts[job] = msgspec.structs.replace(start, listing=listing)
+                skips.edited_starts[job] = msgspec.structs.replace(start, kept_despite=versions)
     return skips
 
 

@@ -71,6 +71,8 @@ class SweepStart(msgspec.Struct, frozen=True):
     written: list[bytes] = []
     unsent_variables: frozenset[str] = frozenset()
     """Those that the code names, and that the user has declined to send."""
+    kept_despite: Listing = {}
+    """The edited files, as they were when the user chose to keep this job's results."""
 
 
 def list_versions(entries: Iterable[Entry]) -> Listing:

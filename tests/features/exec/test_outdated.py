@@ -119,6 +119,22 @@ def test_an_outdated_program_is_set_aside_and_undo_brings_it_back(tmp_path, igno
     assert read_tree(trip.home) == before
 
 
+def test_an_undo_restores_the_times_by_which_a_tool_knows_what_is_fresh(tmp_path):
+    trip = Trip(tmp_path, put("stamp.log") + "touch -d 2020-01-01 stamp.log")
+    before = (trip.home / "stamp.log").stat().st_mtime_ns
+    trip.run(put("stamp.log"))
+    assert (trip.home / "stamp.log").stat().st_mtime_ns > before
+    undo(trip.project, trip.job.id)
+    assert (trip.home / "stamp.log").stat().st_mtime_ns == before
+
+
+def test_a_tree_sequence_is_data_and_typescript_is_code(tmp_path):
+    trip = Trip(tmp_path, r"printf '\211KAS old' > trees.ts; echo 'let a' > app.ts")
+    report = trip.run(r"printf '\211KAS new' | tee trees.ts > app.ts")
+    assert [held.entry.path for held in report.held] == [b"app.ts"]
+    assert (trip.home / "trees.ts").read_bytes() == b"\x89KAS new"
+
+
 def test_only_programs_in_the_users_own_build_folder_are_set_aside(tmp_path):
     trip = Trip(tmp_path, f"{CARGO}; mkdir bin; {ELF} old > bin/tool; " + put("target/model.pt"))
     trip.run(": > bin/build.ninja; : > bin/config.status")

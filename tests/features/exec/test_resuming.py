@@ -63,6 +63,8 @@ def test_after_an_edit_the_user_decides_on_the_finished_inputs(desk, edit, answe
     assert len(desk.jobs[desk.job].results) == runs
     desk.display.answer = None
     assert "all inputs have succeeded before" in run(desk, order), "the answer is kept"
+    run(desk, replace(order, after_edit="redo"))
+    assert len(desk.jobs[desk.job].results) == 2 - runs
 
 
 def test_inputs_run_again_once_a_declined_variable_is_sent(desk):

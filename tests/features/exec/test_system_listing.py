@@ -332,6 +332,15 @@ def test_of_a_shared_folder_only_the_programs_go(root):
     assert list_names(list_part(root, "bin", PartKind.PROGRAMS)) == {"tool"}
 
 
+def test_openssls_headers_and_tcls_modules_are_no_secrets(root):
+    files = {
+        "include/openssl/x509v3.h": "#define sk_ASIdOrRange_new_null(sk) OPENSSL_sk_num(sk)\n",
+        "lib/tcl8/8.6/http-2.9.8.tm": "# http://jschmoe:xyzzy@www.bogus.net:8000/foo\n",
+    }
+    write(root / "opt/tool", files)
+    assert list_names(list_part(root, "opt/tool", PartKind.INSTALLATION)) == set(files)
+
+
 def test_a_file_that_no_seller_takes_is_refused_before_it_is_read(root):
     write(root, {"opt/tool/model.bin": ""})
     os.truncate(root / "opt/tool/model.bin", 65 << 30)
