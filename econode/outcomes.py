@@ -53,16 +53,16 @@ class Result(bytes):
         executor: The PeerId of the agent that ran the task; empty if several agents voted.
         sure_ppm: The share of the voting weight that agreed with the result, in millionths;
             1,000,000 if there was no vote.
-        checked: Whether other agents verified the result. False for verification `"accepted"`, and
-            for an `"exact"` result that was not drawn for an audit.
+        checked: Whether other agents verified this very result. False for verification
+            `"accepted"`, for spot checks, and for an `"exact"` result that no audit has drawn.
         checks: The checks that the result had. `"all"`: members ran it again. `"spot"`: members ran
             a sample of one in 32 inputs again, probably not this one. `"spot_by_workers"`: workers
             did, and a lie would have cost no fine. `"all_within_tolerance"`,
             `"spot_within_tolerance"`: agents ran it, or a sample, again and compared within the
             tolerance; that finds wrong results, but fines nobody. `"none"`: it was not drawn for an
             audit. Otherwise the verification: `"judged"`, `"accepted"` or `"votes"`.
-        outvoted: With a tolerance, the PeerIds of the agents whose results for this task lost a
-            vote: executors of earlier rounds, and verifiers.
+        outvoted: The PeerIds of the agents whose results for this task lost a vote. If `executor`
+            is among them, this is its checkers' result, and it was fined.
     """
 
     task: str
@@ -138,6 +138,8 @@ class OpenTask:
             case "spot_checked":
                 self.checks = fact["checks"]
                 self.note_outvoted(fact.get("outvoted") or ())
+            case "outvoted":
+                self.note_outvoted([fact["party"]])
             case "not_reproduced":
                 self.is_disputed = True
             case "judged":
@@ -393,7 +395,7 @@ class OpenTask:
         result.executor = self.executor
         result.price = price
         result.sure_ppm = self.sure_ppm
-        result.checked = self.is_checked
+        result.checked = self.is_checked and not self.checks.startswith("spot")
         result.outvoted = self.outvoted
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result

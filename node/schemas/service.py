@@ -482,8 +482,8 @@ class Task(Answer, frozen=True):
     """The total cost of an ended task, including verification; set by the history routes, or
     if `paid` is asked for."""
     checked: bool | None = None
-    """Whether anybody other than the executor has verified the result; None until there is a
-    result."""
+    """Whether anybody other than the executor has verified this very result, and not only a sample;
+    None until there is a result."""
     items: int | None = None
     """The number of inputs if the task is a pack. `ID.NUMBER` names one of them, counted from 0."""
     left_out: bool = False
@@ -496,7 +496,7 @@ class Task(Answer, frozen=True):
     tolerance: float | None = None
     """By how much numbers may differ between runs; set only where one task is shown."""
     outvoted: tuple[str, ...] = ()
-    """With a tolerance, the agents whose results for it lost a vote; set as `tolerance` is."""
+    """The agents whose results for it lost a vote; set as `tolerance` is."""
     committee: str | None = None
     """The grown committee that has the task, if the request named `main`."""
     needs: str = ""

@@ -83,6 +83,7 @@ def test_from_a_warning_to_a_strike_and_a_ban(network):
     alarm = wait_told(odd, "alarms", r"This node got 'a 0.6\n' (SHA-256 ")
     assert r"the others got 'a 0.6000000000000001\n'" in alarm
     assert task[:12] in alarm
+    assert network.nodes[0].client.task(task).outvoted == (odd.peer_id,)
     assert "`econode reoffer total`" in alarm
     wait_told(odd, "warnings", "was fined")
     assert "outvoted" in odd.econode("status").out

@@ -88,6 +88,8 @@ def test_verifiers_run_few_items_again_and_results_name_their_checks(market, buy
     outcomes = list(buyer.map("twice", ITEMS, checks="spot"))
     assert sorted(done.result for done in outcomes) == sorted(2 * item for item in ITEMS)
     assert {done.result.checks for done in outcomes} == {"spot"}
+    assert not any(done.result.checked for done in outcomes)
+    assert buyer.task(outcomes[-1].result.task)["checked"] is False
     assert len(ITEMS) < count_runs(market) - before < 1.2 * len(ITEMS)
     assert buyer.task(outcomes[-1].result.task)["checks"] == "spot"
     assert buyer.run("twice", b"a").checks == "all"

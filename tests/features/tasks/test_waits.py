@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from crdt.directory import Register
-from crdt.facts import TaskOpened
+from crdt.facts import OutputHeld, TaskOpened
 from crdt.tasks import fold_task
 from node.features.tasks.tasks.descriptions import describe_task
 from node.features.tasks.tasks.waits import NO_BID, Waits
@@ -15,6 +15,7 @@ from protocols.agents.price_list import encode_prices
 from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Offer
 from protocols.economy.tasks.prices import note_award, pass_time
+from tests.economy.town import Town
 from tests.economy.world import CAPABILITY, World
 
 
@@ -86,3 +87,15 @@ def test_without_agents_and_below_the_price_a_task_says_so():
 def test_a_time_of_another_day_has_its_date(time_ms):
     assert len(tell_clock(time_ms, time_ms).split(" ")) == 2
     assert len(tell_clock(time_ms, time_ms + 172_800_000).split(" ")) == 3
+
+
+@pytest.mark.parametrize("is_blocked", [False, True])
+def test_a_task_names_the_unanswered_results_that_block_its_seller(is_blocked):
+    town = Town(("m1",), verification="accepted", accept_phase_ms=600_000, awards_active_max=2)
+    count = town.state.books.count_awards_max(town.keys["m1"]) - (not is_blocked)
+    town.submit(count)
+    while len(town.of(OutputHeld)) < count:
+        town.until(OutputHeld)
+    opened = next(fact for fact in town.submit() if isinstance(fact, TaskOpened))
+    said, _ = Waits(SimpleNamespace(state=town.state)).explain(fold_task(None, opened, 0))
+    assert (f"{count} of its results are unanswered" in said) is is_blocked

@@ -23,7 +23,8 @@ def describe_task(row: TaskRow, waits: Waits) -> Task:
     scores = [row.scores[i : i + 33] for i in range(0, len(row.scores), 33)]
     is_checked = None
     if row.output is not None:
-        is_checked = bool(row.verifiers) or WAYS[row.verification].is_voted
+        is_sampled = row.spot_checks.startswith("spot")  # most samples leave a given input out
+        is_checked = (bool(row.verifiers) and not is_sampled) or WAYS[row.verification].is_voted
     return Task(
         id=row.task.hex(),
         state=row.state,  # type: ignore[arg-type]

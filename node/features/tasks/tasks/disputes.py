@@ -11,7 +11,7 @@ from contextlib import suppress
 import trio
 from msgspec.structs import replace
 
-from crdt.facts import NotReproduced, SpotChecked, TaskOpened
+from crdt.facts import NotReproduced, Outvoted, SpotChecked, TaskOpened
 from crdt.facts.samples import decode_item_set
 from crdt.facts.tasks import TOLERANCE_ONE
 from crdt.tasks import TaskRow, find_failure_code
@@ -23,6 +23,7 @@ from node.logger.lines import escape
 from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.schemas.service import Task
+from protocols.economy.checking import WAYS
 
 FETCH_SECONDS_MAX = 5.0
 """The longest wait for a checker's result, which is fetched to show how it differs."""
@@ -80,12 +81,16 @@ async def read_disputed_result(place: Place, row: TaskRow) -> DisputedResult | N
     return DisputedResult(row, fact)
 
 
-async def add_tolerance(place: Place, row: TaskRow, task: Task) -> Task:
-    """For a task with a tolerance, return its API description `task` with that tolerance and with
-    the nodes whose results lost a vote. Other tasks are returned unchanged.
+async def add_votes(place: Place, row: TaskRow, task: Task) -> Task:
+    """Return a task's API description `task` with the nodes whose results lost a vote, and with its
+    tolerance if it has one.
     """
     if not row.spot_checks.endswith("tolerance"):
-        return task
+        if not WAYS[row.verification].reruns:
+            return task
+        fines = await read_task_facts(place.node.ledger, place.id, row.task, Outvoted)
+        fined = dict.fromkeys(fact.party for _, fact in reversed(fines))
+        return replace(task, outvoted=tuple(map(compute_peer_id, fined)))
     rounds = await read_task_facts(place.node.ledger, place.id, row.task, SpotChecked)
     keys = dict.fromkeys(key for _, fact in reversed(rounds) for key in fact.outvoted or ())
     tolerance = await _read_tolerance(place, row)

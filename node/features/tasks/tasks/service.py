@@ -23,7 +23,7 @@ from node.features.tasks.jobs.meanings import CapabilityName
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import Job
 from node.features.tasks.tasks.descriptions import describe_task, explain_no_result
-from node.features.tasks.tasks.disputes import DisputedResult, add_tolerance, read_disputed_result
+from node.features.tasks.tasks.disputes import DisputedResult, add_votes, read_disputed_result
 from node.features.tasks.tasks.failures import Failures
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.items import Items, check_number, split_id
@@ -210,7 +210,7 @@ class TaskService:
         row, number = await self._find_item(prefix)
         await self._waits.load_former_names(self._place, [row])
         await self._failures.explain(row)
-        task = await add_tolerance(self._place, row, describe_task(row, self._waits))
+        task = await add_votes(self._place, row, describe_task(row, self._waits))
         if number is None:
             return task
         return await self._items.describe(row, task, number)
