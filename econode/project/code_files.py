@@ -101,12 +101,15 @@ class CodeFiles:
         return self._bytes <= BYTES_MAX
 
     def read(self, path: str, is_source: bool) -> bytes:
-        """A file's content. Unless it `is_source`, it must be a script or a compiled program."""
+        """A file's content. Unless it `is_source`, it must be a script or a compiled program.
+
+        A program outside the first root is an installed tool, full of words that are no variables.
+        """
         if not os.path.isfile(path):
             return b""
         with suppress(OSError), open(path, "rb") as file:
             head = file.read(4)
-            is_compiled = is_program(head)
+            is_compiled = is_program(head) and path.startswith(self._roots[0])
             if not (is_source or is_compiled or head.startswith(b"#!")):
                 return b""
             self._files += 1

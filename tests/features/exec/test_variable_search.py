@@ -153,3 +153,12 @@ def test_only_variables_that_describe_no_machine_count():
     variables = dict.fromkeys(f"{own} {machines}".split(), "1")
     variables |= {"CONDA_PREFIX": "/conda", "CC": "/conda/bin/cc"}
     assert [x for x in (*variables, "UNSET") if is_setting(x, variables)] == own.split()
+
+
+def test_an_included_tool_is_not_searched(tmp_path):
+    (tmp_path / "project").mkdir()
+    for tool in (tmp_path / "tool", tmp_path / "project/tool"):
+        tool.write_bytes(b"\x7fELF\0getenv\0ARGS\0")
+    roots = [str(tmp_path / "project"), str(tmp_path / "tool")]
+    searches = (VariableSearch(["ARGS"], roots[0], roots).find([[x]]) for x in ("./tool", roots[1]))
+    assert list(searches) == [{"ARGS": "tool"}, {}]
