@@ -11,9 +11,10 @@ from contextlib import suppress
 from functools import cache
 
 from econode.folders.baseline import Terms
-from econode.folders.held import Held
+from econode.folders.held import Held, get_job
 from econode.folders.history import LEFT_THERE_TOPIC
 from econode.folders.local_tree import LocalTree, fingerprint, is_folder
+from econode.folders.placing import name_undo_topic
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry, Kind, count_bytes, list_parents
 from econode.project.build_folders import BuildFolders
@@ -49,6 +50,7 @@ class OutdatedFiles:
         self._builds = BuildFolders(self._tree.locate, terms.working_folder)
         self._left_there = project.history.read_inherited(LEFT_THERE_TOPIC).keys()
         self._series_left_there = set(map(_drop_numbers, self._left_there))
+        self._has_delivered = cache(lambda job: bool(project.history.read(name_undo_topic(job))))
         self._index = cache(self._index_folder)
         self._has_kin = cache(self._search_kin)
 
@@ -56,6 +58,8 @@ class OutdatedFiles:
         """Whether a later step on this machine may look for a held change."""
         if held.is_bound or held.is_undone or held.is_replaced_by_edit:
             return False
+        if held.is_unconfirmed and self._has_delivered(get_job(held.run)):
+            return False  # the user has taken another version
         path = held.entry.path
         return not (self._builds.is_working_file(path) or self._is_left_there(path))
 

@@ -97,7 +97,8 @@ def attach(link: Link, prefix: str) -> int:
     if is_sweep(job):
         link.display.announce_attended(job.id)
         show_log(link, job.id, waits=True, ports=())
-        return fetch(link, job.id, accepts=False, paths=()) or link.display.summary.exit_code or 0
+        exit_code = fetch(link, job.id, accepts=False, paths=())
+        return link.display.summary.exit_code or exit_code
     find_command(link, job)
     link.display.announce_attended(job.id)
     outcome = _follow(link, job, waits=True)

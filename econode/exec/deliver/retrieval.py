@@ -89,8 +89,10 @@ def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
 def _conclude(project: Project, link: Link, fetched: Sequence[_Fetched]) -> int:
     """The exit code of a fetch. A job that has failed by itself still gives 0."""
     failure = link.display.summary.exit_code or OWN_FAILURE_EXIT_CODE
-    if any(each.is_partial or each.was_stopped for each in fetched):
+    if any(each.is_partial for each in fetched):
         return failure
+    if any(each.was_stopped for each in fetched):
+        return OWN_FAILURE_EXIT_CODE
     for each in reversed(fetched):
         # A follower may have replaced what the jobs before it had left held.
         report = replace(each.report, held=Acceptance(project, each.job).list_held())

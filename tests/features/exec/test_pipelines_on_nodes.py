@@ -255,7 +255,7 @@ def test_new_inputs_wait_while_the_only_seller_is_avoided(night, way):
     finally:
         night.lab.type("buyer", "peers", "--unavoid", peer)
     way.advance()
-    way.fetch(sweep)
+    assert "--leave names.txt" in way.user.type("job", "fetch", sweep, code=125)[1]
     assert sorted(path.name for path in way.folder.glob("*.csv")) == ["a.csv", "b.csv"]
 
 
@@ -303,7 +303,7 @@ def test_an_input_whose_deletion_is_held_is_named_as_that(way):
         (way.folder / f"{name}.txt").write_text(name)
     first, _ = way.submit(script("rm a.txt"))
     way.advance()
-    way.fetch(first)
+    way.user.type("job", "fetch", first, code=125)
     words = "exec", "-y", "--on", way.show(first)["command"]["seller"], "--detach", "--after", first
     words += "--each", "*.txt", "--", "cat", "{}"
     assert b"has deleted a.txt, and that change is held" in way.user.start(*words).communicate()[1]

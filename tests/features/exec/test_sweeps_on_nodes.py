@@ -243,7 +243,7 @@ def test_the_largest_sweep_is_queued_and_cancelled(night, user):
     assert count_commands() == 10_000
     user.type("job", "cancel", job)
     wait_until(lambda: not count_commands(), "empty queues", 60)
-    assert "0 of 10000 done (--resume" in user.type("job", "fetch", job)[1]
+    assert "0 of 10000 done (--resume" in user.type("job", "fetch", job, code=125)[1]
 
 
 def wait_for(user, job, holds, what):
