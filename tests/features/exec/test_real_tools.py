@@ -16,11 +16,18 @@ from tests.system import namespaces
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900)]  # it downloads the tools
 
-PACKAGES = "snakemake==9.27.2 hydra-core==1.3.8 kedro==1.7.0 ansible-core==2.19.15 pytest==8.4.2"
+PACKAGES = (
+    "snakemake==9.27.2",
+    "hydra-core==1.4.0rc3",  # 1.3 does not start on Python 3.14
+    "omegaconf==2.4.1rc2",  # which that Hydra needs
+    "kedro==1.7.0",
+    "ansible-core==2.19.15",
+    "pytest==8.4.2",
+)
 RULE = 'rule %s:\n    shell: "true"\n'
 HYDRA = """
 import hydra
-hydra.main("configs", "train", version_base=None)(lambda settings: print(settings.model))()
+hydra.main("configs", "train")(lambda settings: print(settings.model))()
 """
 KEDRO = """
 from kedro.config import OmegaConfigLoader
@@ -87,7 +94,7 @@ def programs(tmp_path_factory):
     namespaces.require()
     folder = tmp_path_factory.mktemp("tools")
     venv.create(folder, symlinks=True)
-    subprocess.run([find_uv(), "pip", "install", "-qp", folder, *PACKAGES.split()], check=True)
+    subprocess.run([find_uv(), "pip", "install", "-qp", folder, *PACKAGES], check=True)
     return folder / "bin"
 
 
