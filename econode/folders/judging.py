@@ -45,7 +45,7 @@ class RunEnd(Enum):
     """How far a run has come when its files are delivered."""
 
     EXITED = auto()
-    """It has ended by itself, with any exit code."""
+    """The command has ended by itself, with any exit code."""
     RUNNING = auto()
     STOPPED = auto()
     """Econode or the seller has ended it."""

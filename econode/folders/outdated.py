@@ -23,7 +23,7 @@ from econode.text.patterns import compile_later
 
 _NUMBER = compile_later(rb"\d+")
 _LITTER = compile_later(rb"(?i)^(~|/tmp|/var/tmp)/(\.|[^/]*cache|jest_|tsx-|ray\b|[^/]*\.lock$)")
-"""What tools keep outside a project, on every machine on which they have run."""
+"""Paths of the settings, caches and locks that tools write outside a project on any machine."""
 _ANY_FOLDER = b"/"
 
 

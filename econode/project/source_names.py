@@ -19,7 +19,7 @@ class Syntax(Enum):
     SCRIPT = auto()
     """R, Ruby, Julia and others whose comments begin with #."""
     CONFIGURATION = auto()
-    """It may name variables, but the files that it names do not run."""
+    """A settings file. Its variables count, but the files that it names are not searched."""
     SIGILS = auto()
     """Perl and PHP, whose own variables look like a shell's."""
     JAVASCRIPT = auto()

@@ -52,7 +52,7 @@ _PACKAGE_RUNNERS = frozenset({"npm", "pnpm", "yarn", "bun"})
 _IMPLIED_SUFFIXES = ("", ".js", ".ts", ".mjs", ".cjs", ".tsx", "/index.js", "/index.ts")
 _COMPILED_SUFFIXES = (".c", ".cc", ".cpp", ".cu")
 _STEP_BYTES = 64
-"""What following one word or import costs of the search's limit, since it may ask the disk."""
+"""Bytes charged to the search's limit for each word or import, which may need a disk lookup."""
 _STATEMENT_BYTES = 512
 _THE_COMMAND = "the command"
 

@@ -41,7 +41,7 @@ LOG = b"".join(LOG_HEAD.pack(STDOUT, 1_000) + b"%999d\n" % line for line in rang
 
 
 class Seller:
-    """It has one ended run, until that `is_gone`."""
+    """A seller that holds one ended run, until the test sets `is_gone`."""
 
     def __init__(self):
         self.is_gone = self.is_away = False

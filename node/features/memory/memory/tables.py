@@ -150,7 +150,7 @@ class HeldSpace:
     is_leaving: bool = False
     """Whether this node is handing its notes over. It then writes none, and vouches for none."""
     is_left: bool = False
-    """Whether it is only a read-only copy for the owner, which is no longer replicated."""
+    """Whether the owner has left this space, and keeps a read-only copy that is not replicated."""
 
     @property
     def is_for_forgotten(self) -> bool:

@@ -215,7 +215,7 @@ class HostedRun:
             self._set_sizes(offset, self.input_bytes)
 
     def move_output_to_stderr(self) -> bool:
-        """Relabel the whole log as standard error, since a lost start's output is no result.
+        """Relabel the log as standard error, since an interrupted attempt's output is no result.
 
         Offsets stay valid for those who read it. Returns whether it ends within a line. Blocks.
         """
