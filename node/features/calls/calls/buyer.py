@@ -126,10 +126,11 @@ class Buyer:
             message = messages.Quote(message.capability, None, 1, _SELLER_TOO_OLD)
         for listener in self._node.services.list_of(QuoteListener):
             listener.note_quote(peer, message)
-        if (market := self.markets.get(message.capability)) is not None:
-            market.take(peer, message)
-            if peer in market.invited:
-                self.deals.note_quote(peer, message)
+        for market in self.markets.values():
+            if market.get_id(peer) == message.capability:
+                market.take(peer, message)
+                if peer in market.invited:
+                    self.deals.note_quote(peer, message)
 
     def on_away(self, peer: bytes) -> None:
         self.deals.on_away(peer)
@@ -319,7 +320,7 @@ class Buyer:
         exchange = Exchange(
             run.id if run else secrets.token_bytes(messages.RUN_ID_BYTES),
             record.seller,
-            order.capability,
+            search.market.get_id(record.seller),
             order.make_meter(data),
             order.choose_rates(record.rates),
             on_end=partial(self._note_end, search, record, ceiling or price_max, is_preferred),

@@ -48,6 +48,9 @@ class Market:
     name: str
     list_sellers: Callable[[], Sequence[bytes]]
     """Lists the sellers that offer it now, the cheapest first."""
+    ids: dict[bytes, bytes] = field(default_factory=dict)
+    """By seller, the id of its offer where that is not `capability`. Offers of one name and version
+    compete although their descriptions, and so their ids, differ."""
     asked_max: int = ASKED_MAX
     records: dict[bytes, SellerRecord] = field(default_factory=dict)
     invited: list[bytes] = field(default_factory=list)
@@ -62,6 +65,9 @@ class Market:
     """
     lot: trio.lowlevel.ParkingLot = field(default_factory=trio.lowlevel.ParkingLot)
     """The calls that wait for a quote, a prepayment, or a seller's free capacity."""
+
+    def get_id(self, seller: bytes) -> bytes:
+        return self.ids.get(seller, self.capability)
 
     def take(self, seller: bytes, quote: Quote) -> None:
         if seller in self.invited:
@@ -176,7 +182,7 @@ class QuoteCollector:
                 while market.waiting:
                     for seller in [seller for seller in unasked if self._wire.can_reach(seller)]:
                         unasked.remove(seller)
-                        self._wire.send(seller, Ask(market.capability))
+                        self._wire.send(seller, Ask(market.get_id(seller)))
                     await trio.sleep(_POLL_SECONDS if market.is_deciding else RIVALS_SECONDS)
                     answered = (seller for seller in market.invited if seller not in market.waiting)
                     if first_quote_at is None and any(
