@@ -17,7 +17,7 @@ FOLDERS = {
     "crdt": {"the schema of facts": "facts"},
     "protocols": {
         "ordering and credits": "pbft economy briefs growth successor",
-        "markets": "auction agents votes forecast anomalies",
+        "markets": "auction agents ranking votes forecast anomalies",
         "direct work": "calls runs files machines memory",
         "extras": "actors ask graphs",
     },

@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING
 
 from econode.errors import (
     ActorFailed,
+    BadInput,
     CommandFailed,
     Error,
     FunctionFailed,
@@ -30,6 +31,7 @@ from econode.errors import (
     InputRejected,
     LeaseLost,
     NoAnswer,
+    NotAccepted,
     NotReproducible,
     NotRunning,
     Refused,
@@ -78,6 +80,7 @@ pickle, or in the source of a stored actor, which every host runs unchanged."""
 __all__ = [
     "Actor",
     "ActorFailed",
+    "BadInput",
     "CommandFailed",
     "Error",
     "Executor",
@@ -86,6 +89,7 @@ __all__ = [
     "InputRejected",
     "LeaseLost",
     "NoAnswer",
+    "NotAccepted",
     "NotReproducible",
     "NotRunning",
     "Pool",

@@ -119,13 +119,14 @@ class TaskFailed(Error):
 
     def __init__(self, task: str, detail: str, code: str = "other") -> None:
         # Shorten the id's 64 digits, but keep a suffix that names one input of a pack.
-        super().__init__("task-failed", detail, where=task and f"task {task[:16]}{task[64:]}")
+        where = task if task.startswith("call-") else task and f"task {task[:16]}{task[64:]}"
+        super().__init__("task-failed", detail, where)
         self.task = task
         self.code = code
 
 
 class InputRejected(TaskFailed):
-    """The program that ran a task rejected the task's input, so a retry would fail too.
+    """The program that ran a task rejected its input, and so did a second seller if one was tried.
 
     Args:
         task: The task's id.
@@ -136,6 +137,30 @@ class InputRejected(TaskFailed):
 
     def __init__(self, task: str, detail: str, code: str) -> None:
         super().__init__(task, detail, code)
+
+
+class NotAccepted(TaskFailed):
+    """The function `accept` has refused a result. The constructor's arguments become attributes.
+
+    Args:
+        task: The id of the task or the call.
+        detail: What became of the payment.
+        seller: The PeerId of the agent whose result it was.
+        price: The result's price, in credits.
+    """
+
+    def __init__(self, task: str, detail: str, seller: str, price: float) -> None:
+        super().__init__(task, detail, "not-accepted")
+        self.seller = seller
+        self.price = price
+
+
+class BadInput(ValueError):
+    """Raise this in a function that you sell, if it is certain that the input is bad.
+
+    The buyer then gets `InputRejected` with the code `"BadInput"` at once. After any other
+    exception, which may be an outage, its node first tries a second seller.
+    """
 
 
 class NotReproducible(TaskFailed):

@@ -801,7 +801,8 @@ class Node:
             data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
                 most 64 MiB.
             accept: A function that gets a result which nobody else verifies (verification
-                `accepted`), and returns whether to pay for it. Default: pay.
+                `accepted`), and returns whether it is right. A wrong one is not paid, and counts
+                against its seller. Default: pay, and rate nothing.
             key: Idempotency key. Calls with the same key take effect once, even after your program
                 restarts. Default: a new key for each call.
             **terms: The task's budget, deadline and verification; see `Terms`. Default: the node
@@ -843,7 +844,8 @@ class Node:
             inputs: The inputs, each bytes, a string (sent as UTF-8) or the `pathlib.Path` of a
                 file.
             accept: A function that gets a result which nobody else verifies (verification
-                `accepted`), and returns whether to pay for it. Default: pay.
+                `accepted`), and returns whether it is right. A wrong one is not paid, and counts
+                against its seller. Default: pay, and rate nothing.
             ahead: The maximum number of inputs in progress at a time. Default: 128 tasks for each
                 committee, or as many packs as the sellers have room for.
             name: The job's name in `node.jobs` and on the dashboard. Default: the capability.
@@ -873,7 +875,16 @@ class Node:
             )
         )
 
-    def call(self, capability: str, data: Input, *, key: str | None = None) -> CallResult:
+    def call(
+        self,
+        capability: str,
+        data: Input,
+        *,
+        key: str | None = None,
+        accept: Accept | None = None,
+        retries: int = 0,
+        wrong_cost: float | None = None,
+    ) -> CallResult:
         """Call a capability straight at a seller, in milliseconds, and wait for its result.
 
         The node chooses the seller, and pays from a tab. Unlike `run`,
@@ -886,14 +897,38 @@ class Node:
                 most 64 MiB.
             key: Idempotency key. A repeat soon after gets the same result for free, unless the node
                 has restarted. Default: a new key for each call.
+            accept: A function that gets the result, and returns whether it is right. A wrong one is
+                paid all the same, but counts against its seller. Default: rate nothing.
+            retries: How often a result that `accept` refuses is bought again from another seller,
+                up to 8. Default: 0.
+            wrong_cost: As in `Terms`. Default: the price of the best-rated seller.
 
         Returns:
             The result's bytes, with the price and the seller as attributes.
 
         Raises:
             InputRejected: The capability rejected the input. That costs nothing.
+            NotAccepted: `accept` has refused the last result.
         """
-        return finish(self._node.call(capability, data, key=key))
+        return finish(
+            self._node.call(
+                capability, data, key=key, accept=accept, retries=retries, wrong_cost=wrong_cost
+            )
+        )
+
+    def rate(self, result: Result | CallResult | str, right: bool) -> responses.Rated:
+        """Tell the node whether a result is right. Ratings decide who gets its next orders.
+
+        A rating changes no payment, and replaces an earlier one of the same result.
+
+        Args:
+            result: A result of `run`, `map` or `call`; or the id of its task or call.
+            right: Whether the result is right.
+
+        Returns:
+            The `seller`, and its numbers of `right` and `wrong` answers to this capability.
+        """
+        return finish(self._node.rate(result, right))
 
     def call_stream(self, capability: str, data: Input) -> Iterator[bytes]:
         """Call a capability as `call` does, and yield its result in pieces as they are made.
@@ -1020,7 +1055,8 @@ class Node:
             data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
                 most 64 MiB.
             accept: A function that gets a result which nobody else verifies (verification
-                `accepted`), and returns whether to pay for it. Default: pay.
+                `accepted`), and returns whether it is right. A wrong one is not paid, and counts
+                against its seller. Default: pay, and rate nothing.
             key: Idempotency key. Calls with the same key take effect once, even after your program
                 restarts. Default: a new key for each call.
             **wishes: The total budget, the deadline and the harm of a wrong result (`stakes`); see

@@ -8,14 +8,22 @@ majority. An earlier attempt is a previous run of the same job, whose tasks are 
 """
 
 import re
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from os import PathLike
 from typing import Any
+from urllib.parse import unquote
 
 from econode.client.caller import Caller
-from econode.errors import InputRejected, NotReproducible, Refused, TaskFailed, require_field
+from econode.errors import (
+    InputRejected,
+    NotAccepted,
+    NotReproducible,
+    Refused,
+    TaskFailed,
+    require_field,
+)
 from econode.formats import failure_codes
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import NamedFile
@@ -28,19 +36,21 @@ from econode.formats.pack_format import (
     decode_results,
 )
 from econode.jobs.feeder import Item
-from econode.selling.calling import make_rejection_code
+from econode.jobs.record import warn
+from econode.selling.calling import BAD_INPUT, make_rejection_code
 
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 REJECTED = "the input was rejected: "
 _NOT_REPRODUCIBLE = "not reproducible: "
 _TOO_LATE = "but the task had already ended, so this changed no payment"
+_LATE_RATINGS_MAX = 32
 _PPM = 1_000_000
 _PPM_PER_PERCENT = 10_000
 
 Input = bytes | str | PathLike[str]
 """A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
 Accept = Callable[[bytes], bool]
-"""A function that gets an unverified result and returns whether to pay for it."""
+"""A function that gets an unverified result and returns whether it is right."""
 
 
 class Result(bytes):
@@ -63,6 +73,7 @@ class Result(bytes):
             audit. Otherwise the verification: `"judged"`, `"accepted"` or `"votes"`.
         outvoted: The PeerIds of the agents whose results for this task lost a vote. If `executor`
             is among them, this is its checkers' result, and it was fined.
+        why: Why this agent has got the task.
     """
 
     task: str
@@ -72,6 +83,7 @@ class Result(bytes):
     checked: bool
     checks: str = "all"
     outvoted: tuple[str, ...] = ()
+    why: str = ""
 
     @property
     def files(self) -> list[NamedFile]:
@@ -119,6 +131,11 @@ class OpenTask:
     """Whether the task had ended before this client's verdict on its result."""
     refused: set[int] = field(default_factory=set)
     """The numbers, within the task, of the results that `accept` refused."""
+    judged: int = 0
+    """The number of results that `accept` has seen."""
+    doubted: list[Item[Input]] = field(default_factory=list)
+    """The inputs of a pack whose rejections a second seller should confirm."""
+    why: str = ""
     is_invalid: bool = False
     """Whether the seller delivered bytes that are not a valid result of this pack."""
     outvoted: tuple[str, ...] = ()
@@ -158,6 +175,12 @@ class OpenTask:
                 self.sure_ppm = fact["sure_ppm"]
                 self.is_checked = True
                 self.checks = "votes"
+
+    def replace_task(self, task: str) -> None:
+        """Follow the task that has taken this one's place, and forget the verdicts so far."""
+        self.task = task
+        self.is_answered = self.is_judged_late = self.is_invalid = False
+        self.refused, self.judged = set(), 0
 
     def note_outvoted(self, agents: Iterable[str]) -> None:
         """Record that the results of these sellers or checkers lost a vote."""
@@ -203,7 +226,8 @@ class OpenTask:
         Returns None if the result cannot be fetched and the task has ended, so it needs no answer.
         """
         try:
-            count = await self._apply_accept(caller, accept) if accept else 0
+            if accept:
+                await self._apply_accept(caller, accept)
         except (InvalidPack, Refused) as error:
             if isinstance(error, Refused) and error.type != "invalid-pack":
                 if await self._has_ended(caller):
@@ -211,14 +235,14 @@ class OpenTask:
                 raise
             self.is_invalid = True
             return 0
-        return _PPM - _PPM * len(self.refused) // max(1, count)
+        return _PPM - _PPM * len(self.refused) // max(1, self.judged)
 
     async def judge_ended(self, caller: Caller, accept: Accept | None) -> None:
         """Pass unchecked results to `accept`, if the task ended before this client saw them."""
         is_unjudged = self.checks == "accepted" and not self.is_answered
         if accept and is_unjudged and self.state == "settled":
             self.is_judged_late = True
-            await self._apply_accept(caller, accept)
+            await self._rate_late(caller, await self._apply_accept(caller, accept))
 
     async def pay_unless_ended(self, caller: Caller, paid_ppm: int, *, is_judged: bool) -> None:
         """Pay a share of the price, unless the task has ended meanwhile.
@@ -233,6 +257,7 @@ class OpenTask:
                 raise
             self.is_judged_late = True
             self.is_answered = True
+            await self._rate_late(caller, self.refused)
 
     async def pay(self, caller: Caller, paid_ppm: int = _PPM, *, is_judged: bool = False) -> None:
         """Pay a share of the price, and wait until the committee has recorded that.
@@ -258,7 +283,7 @@ class OpenTask:
             detail = f"the seller delivered no valid result, {payment}"
             raise TaskFailed(self.task, detail, failure_codes.INVALID_RESULT)
         if self.refused:
-            raise self._make_not_accepted_error(self.task)
+            raise self._make_not_accepted_error(self.task, self.price)
         if self.is_disputed:
             dispute, output = await self._fetch_dispute(caller)
             _, _, item_number = self.task.partition(".")
@@ -303,18 +328,23 @@ class OpenTask:
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         results = await self._fetch_items(caller)
-        reasons = {}
+        reasons, is_doubtful = {}, False
         if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
             path = f"/v1/tasks/{self.task}/rejections"
             with suppress(Refused):  # without the reasons, use the rejection codes in the result
-                reasons = (await caller.ask_json("GET", path))["reasons"]
+                rejections = await caller.ask_json("GET", path)
+                reasons, is_doubtful = rejections["reasons"], rejections.get("doubtful", False)
         outcomes = []
         left_out = []
         for index, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
             name = f"{self.task}.{index}"
+            price = compute_price_share(self.price, len(results), index)
             outcome: Result | TaskFailed
             if status == LEFT_OUT:
                 left_out.append(item)
+                continue
+            if status != OUTPUT and is_doubtful and payload != BAD_INPUT.encode():
+                self.doubted.append(item)
                 continue
             if status != OUTPUT:
                 reason = reasons.get(str(index)) or REJECTED + make_rejection_code(
@@ -322,11 +352,9 @@ class OpenTask:
                 )
                 outcome = _explain_rejection(name, reason)
             elif index in self.refused:
-                outcome = self._make_not_accepted_error(name)
+                outcome = self._make_not_accepted_error(name, price)
             else:
-                outcome = self._make_result(
-                    payload, name, compute_price_share(self.price, len(results), index)
-                )
+                outcome = self._make_result(payload, name, price)
             outcomes.append(Done(item.number, item.given, outcome))
         return outcomes, left_out
 
@@ -369,10 +397,10 @@ class OpenTask:
             return dispute, (await caller.send("GET", path)).content
         return dispute, None
 
-    def _make_not_accepted_error(self, task: str) -> TaskFailed:
+    def _make_not_accepted_error(self, task: str, price: int) -> NotAccepted:
         payment = _TOO_LATE if self.is_judged_late else "and not paid"
         detail = f"the result was not accepted, {payment}"
-        return TaskFailed(task, detail, failure_codes.NOT_ACCEPTED)
+        return NotAccepted(task, detail, self.executor, price)
 
     def _make_dispute_error(
         self, task: str, number: int, dispute: dict[str, Any], output: bytes | None
@@ -397,27 +425,55 @@ class OpenTask:
         result.sure_ppm = self.sure_ppm
         result.checked = self.is_checked and not self.checks.startswith("spot")
         result.outvoted = self.outvoted
+        result.why = self.why
         result.checks = "none" if self.checks == "all" and not self.is_checked else self.checks
         return result
 
     async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
-        await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body={"paid_ppm": paid_ppm})
+        body = {"paid_ppm": paid_ppm, "judged": self.judged}
+        await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body=body)
 
-    async def _apply_accept(self, caller: Caller, accept: Accept) -> int:
-        """Note the results that `accept` refuses. Returns the number of all results."""
+    async def _rate_late(self, caller: Caller, numbers: Iterable[int]) -> None:
+        """Rate results that were paid before `accept` saw them. An earlier attempt has rated its
+        own packs, and a token may rate only the tasks that it has opened."""
+        is_pack = len(self.inputs) > 1
+        if is_pack and self.is_from_earlier_attempt:
+            return
+        for number in list(numbers)[:_LATE_RATINGS_MAX]:
+            result = f"{self.task}.{number}" if is_pack else self.task
+            body = {"result": result, "right": number not in self.refused}
+            try:
+                await caller.ask_json("POST", "/v1/ratings", body=body)
+            except Refused as refused:
+                if refused.status not in (403, 404, 409):
+                    raise
+                return
+
+    async def _apply_accept(self, caller: Caller, accept: Accept) -> Iterable[int]:
+        """Note the results that `accept` refuses. Returns the numbers of all results."""
         if len(self.inputs) < 2:
             outputs = {0: await self._fetch(caller)}
         else:
             results = enumerate(await self._fetch_items(caller))
             outputs = {index: payload for index, (status, payload) in results if status == OUTPUT}
         self.refused = {index for index, output in outputs.items() if not accept(output)}
-        return len(outputs)
+        self.judged = len(outputs)
+        return outputs.keys()
 
     async def _fetch_items(self, caller: Caller) -> list[ItemResult]:
         return decode_results(await self._fetch(caller), len(self.inputs))
 
     async def _fetch(self, caller: Caller) -> bytes:
-        return (await caller.send("GET", f"/v1/tasks/{self.task}/result")).content
+        answer = await caller.send("GET", f"/v1/tasks/{self.task}/result")
+        self.why = read_why(answer.headers)
+        return answer.content
+
+
+def read_why(headers: Mapping[str, str]) -> str:
+    """The node's reason for a result's seller. Warns if that seller is known for wrong answers."""
+    if warning := headers.get("econode-warning"):
+        warn(unquote(warning))
+    return unquote(headers.get("econode-why", ""))
 
 
 def _explain_rejection(task: str, reason: str) -> InputRejected:

@@ -24,7 +24,13 @@ class TaskOptions(TypedDict):
     them do.
 
     `needs` may have the keys `memory` (bytes, or a size such as "4GB"), `cores`, `gpus` and
-    `labels`. `avoid` has up to 16 PeerIds of accounts that neither run nor check the task."""
+    `labels`. `avoid` has up to 16 PeerIds of accounts that neither run nor check the task.
+
+    Where only the buyer checks results, its ratings decide who may bid. `will_judge` says that it
+    judges each result, so that unknown sellers get only a trial. `wrong_cost` is the credits that a
+    wrong answer costs it, beyond the price (None: the price of the best-rated seller). A refused
+    result is ordered again at another seller up to `retries` times, within the rest of the
+    budget."""
 
     verification: NotRequired[Literal["accepted", "exact", "judged", "votes"] | None]
     or_judged: NotRequired[bool]
@@ -48,6 +54,9 @@ class TaskOptions(TypedDict):
     needs: NotRequired[dict[str, int | str | list[str]] | None]
     avoid: NotRequired[list[str]]
     tolerance: NotRequired[float | None]
+    will_judge: NotRequired[bool]
+    wrong_cost: NotRequired[float | None]
+    retries: NotRequired[int]
 
 
 class AskPlan(TypedDict):
@@ -538,6 +547,7 @@ class Task(TypedDict):
     outvoted: list[str]
     committee: str | None
     needs: str
+    why: str
 
 
 class Concern(TypedDict):
@@ -619,6 +629,19 @@ class Poll(TypedDict):
     own_weight: int | None
     ballot: OwnBallot | None
     withdrawn: bool
+
+
+class Rated(TypedDict):
+    """The `seller` whose record for the `capability` has got a rating, and that record's counts.
+
+    `published` says whether other buyers hear of the rating."""
+
+    result: str
+    seller: str
+    capability: str
+    right: int
+    wrong: int
+    published: bool
 
 
 class RulesParameter(TypedDict):
@@ -914,3 +937,4 @@ class TaskPlan(TypedDict):
     forecast: JobForecast
     absent: list[str]
     cores: int
+    favourite: str | None

@@ -97,6 +97,10 @@ class Terms(TypedDict, total=False):
             is raised. Default: do not wait.
         specification: A description of the work for that wish, at most 500 characters. Default:
             none.
+        retries: How often a result that `accept` refuses is ordered again at another agent, up to
+            8. `budget` then limits all attempts together, and inputs are not packed. Default: 0.
+        wrong_cost: The credits that a wrong answer costs you, beyond its price. The higher it is,
+            the more a good record counts. Default: the price of the best-rated agent.
     """
 
     budget: int | None
@@ -128,6 +132,8 @@ class Terms(TypedDict, total=False):
     hurry: bool
     wait_for_seller: float | None
     specification: str
+    retries: int
+    wrong_cost: float | None
 
 
 _RESULT_AFFECTING_TERMS: dict[str, object] = {
@@ -177,6 +183,8 @@ async def submit(
     inputs: Iterable[Input],
     terms: Terms,
     key: str | None = None,
+    *,
+    will_judge: bool = False,
 ) -> tuple[list[str], int]:
     """Submit one task per input. If unfinished tasks have reserved the account's credits, wait
     until enough are released.
@@ -185,7 +193,7 @@ async def submit(
     with the same idempotency `key` open the tasks only once.
     """
     await _await_seller(caller, capability, terms)
-    feeder = make_feeder(caller, capability, inputs, terms, key)
+    feeder = make_feeder(caller, capability, inputs, terms, key, will_judge=will_judge)
     return [parcel.task async for parcel in submit_all(feeder)], feeder.position or 0
 
 
@@ -215,10 +223,9 @@ async def work_off(
     record = JobRecord(caller, name=name or capability, key=key, total=total, budget=budget)
     await record.open()
     is_unconstrained = not terms.get("pool") and not terms.get("hurry")
-    feeder = make_feeder(
-        caller, capability, inputs, terms, None, is_unconstrained and caller.allows_any_committee
-    )
-    may_pack = is_unconstrained and (total is None or total > AHEAD)
+    anywhere = is_unconstrained and caller.allows_any_committee
+    feeder = make_feeder(caller, capability, inputs, terms, None, anywhere, will_judge=bool(accept))
+    may_pack = is_unconstrained and not terms.get("retries") and (total is None or total > AHEAD)
     first_tasks = AHEAD if total is None else FIRST_TASKS
     scheduler = Scheduler(Pace(may_pack, first_tasks, ahead=ahead, is_lazy=True))
     feeder.join(record, scheduler, _make_input_digester(capability, terms) if key else None)
@@ -262,6 +269,7 @@ async def _collect_outcomes(
         return []
     outcomes, unfinished = await event.fetch_outcomes(feeder.caller, accept)
     feeder.requeue(unfinished)
+    feeder.requeue(event.doubted, alone=True)
     return [outcome for outcome in outcomes if outcome.number >= 0]
 
 
@@ -302,9 +310,12 @@ def make_feeder(
     terms: Terms,
     key: str | None,
     anywhere: bool = False,
+    *,
+    will_judge: bool = False,
 ) -> Feeder[Input]:
     limits = make_limit_fields(terms.get("budget"), terms.get("seconds"))
-    request = {**limits, "options": _select_options(terms)}
+    options = _select_options(terms) | ({"will_judge": True} if will_judge else {})
+    request = {**limits, "options": options}
     read = read_questions if terms.get("questions", 1) > 1 else read_input
     return Feeder(
         caller,

@@ -19,7 +19,7 @@ def list_commands():
     [
         pytest.param(list_commands, 68, id="commands"),
         pytest.param(lambda: FEATURES, 44, id="features"),
-        pytest.param(lambda: ROUTES, 239, id="routes"),
+        pytest.param(lambda: ROUTES, 240, id="routes"),
     ],
 )
 def test_the_permanent_surface_stays_within_its_budget(list_all, ceiling):

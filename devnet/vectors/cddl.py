@@ -41,6 +41,7 @@ from protocols.memory.notes import Body
 from protocols.memory.roster import Roster
 from protocols.presence import KIND as PRESENCE_KIND
 from protocols.presence import Presence
+from protocols.ranking.reports import Reports
 from protocols.rendezvous import JoinReply
 from protocols.router import AnyHop
 from protocols.successor.proof import SuccessorOffer
@@ -145,7 +146,7 @@ STATE = (StateRecord, Profile, LoneTask)
 """The struct of a committee's state, and the parts of it that are encoded as separate
 byte strings.
 """
-_NESTED = (RunReport, Brief, HistoryPage, MemberAnswer, Roster, SellerListing, WorkSummary)
+_NESTED = (RunReport, Brief, HistoryPage, MemberAnswer, Roster, SellerListing, WorkSummary, Reports)
 """Structs that messages carry as byte strings."""
 _RULE_NAMES: dict[type, str] = {StateRecord: "State"}
 """Rules that are not named like their struct, because another struct has the same name."""

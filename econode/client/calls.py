@@ -4,13 +4,15 @@ A capability is a kind of work that sellers offer under a name. The buyer's node
 forwards the input, and pays for the call.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Mapping
 from contextlib import aclosing
+from typing import Any
 from urllib.parse import quote
 
 from econode.client.caller import Caller
-from econode.errors import InputRejected, NoAnswer, Refused
-from econode.outcomes import Input
+from econode.errors import Error, InputRejected, NoAnswer, NotAccepted, Refused
+from econode.formats.failure_codes import RETRIES_MAX
+from econode.outcomes import Accept, Input, Result, read_why
 from econode.work import read_input
 
 CALL_S_MAX = 3_600.0
@@ -24,28 +26,78 @@ class CallResult(bytes):
         price: The price of this call, in credits.
         seller: The PeerId of the agent that ran it.
         checks: Always `"none"`: nobody has checked the result.
+        id: The call's id, by which `node.rate` can rate it later.
+        why: Why this agent has got the call.
     """
 
     price: float
     seller: str
     checks: str
+    id: str
+    why: str
 
 
-async def call(caller: Caller, capability: str, data: Input, key: str | None) -> CallResult:
-    path = _make_path(capability)
+def find_id(result: Result | CallResult | str) -> str:
+    """The id by which a result is rated."""
+    if isinstance(result, str):
+        return result
+    if isinstance(result, Result | CallResult):
+        return result.task if isinstance(result, Result) else result.id
+    raise TypeError(
+        f"expected a result of `run`, `map` or `call`, or its id, got {type(result).__name__}: "
+        "pass the result as it was returned"
+    )
+
+
+async def call(
+    caller: Caller,
+    capability: str,
+    data: Input,
+    key: str | None,
+    accept: Accept | None,
+    retries: int,
+    wrong_cost: float | None,
+) -> CallResult:
+    if not 0 <= retries <= RETRIES_MAX:
+        raise Error("invalid-option", f"expected 0 to {RETRIES_MAX}, got {retries}", "retries")
     content = read_input(data)
+    params = {"by": "call", "will_judge": bool(accept) or None, "wrong_cost": wrong_cost}
+    result = await _buy(caller, capability, content, params, key)
+    tried = []
+    while accept is not None:
+        is_right = bool(accept(result))
+        await caller.ask_json("POST", "/v1/ratings", body={"result": result.id, "right": is_right})
+        if is_right:
+            break
+        tried.append(result.seller)
+        detail = "the result was not accepted; a call is paid all the same"
+        refusal = NotAccepted(result.id, detail, result.seller, result.price)
+        if len(tried) > retries:
+            raise refusal
+        params["after"] = ",".join(tried)
+        try:
+            result = await _buy(caller, capability, content, params, key and f"{key}.{len(tried)}")
+        except Refused as refused:
+            if refused.type != "no-seller":
+                raise
+            refusal.remedy = "no other good seller takes it now"
+            raise refusal from refused
+    return result
+
+
+async def _buy(
+    caller: Caller, capability: str, content: bytes, params: Mapping[str, Any], key: str | None
+) -> CallResult:
     try:
         answer = await caller.send(
-            "POST", path, {"by": "call"}, content=content, key=key, answer_s=CALL_S_MAX
+            "POST", _make_path(capability), params, content=content, key=key, answer_s=CALL_S_MAX
         )
     except Refused as refused:
         raise _convert_refusal(refused) from None
-    result = CallResult(answer.content)
-    result.price = float(answer.headers["econode-price"])
-    result.seller, result.checks = (
-        answer.headers["econode-seller"],
-        answer.headers["econode-checks"],
-    )
+    result, headers = CallResult(answer.content), answer.headers
+    result.price = float(headers["econode-price"])
+    result.seller, result.checks = headers["econode-seller"], headers["econode-checks"]
+    result.id, result.why = headers.get("econode-result", ""), read_why(headers)
     return result
 
 

@@ -5,6 +5,9 @@ from typing import Any
 
 from econode.errors import Refused
 
+RETRIES_MAX = 8
+"""The most times that an input is ordered again after NOT_ACCEPTED."""
+
 INPUT_REJECTED = "input-rejected"
 NOT_REPRODUCIBLE = "not-reproducible"
 NO_BID = "no-bid"

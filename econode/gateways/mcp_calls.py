@@ -101,9 +101,14 @@ class Calls:
             del self._calls[next(iter(self._calls))]
         return call
 
-    def record_returned(self, task: str) -> None:
+    def forget(self, task: str) -> None:
+        """Let the next call that is identical to this task's open a new one."""
+        self._calls = {key: call for key, call in self._calls.items() if call.task != task}
+
+    def record_returned(self, asked: str, task: str) -> None:
         """Record that a task's result was returned to the MCP client. Identical calls reuse the
-        task for `REPEAT_S` more seconds."""
+        task for `REPEAT_S` more seconds. `task` may have taken the place of the `asked` one."""
         for call in self._calls.values():
-            if call.task == task:
+            if call.task in (asked, task):
+                call.task = task
                 call.returned_at = min(call.returned_at, time.monotonic())

@@ -28,6 +28,13 @@ _TASKS_PER_PAGE = 500
 _stream_slots = threading.Semaphore(STREAMS_MAX)
 
 
+def _may_have_successor(ended: OpenTask, outcome: str) -> bool:
+    """Whether only the task's status can tell if its inputs are done with."""
+    if len(ended.inputs) > 1:
+        return outcome == "cancelled"
+    return outcome != "settled" or bool(ended.refused)
+
+
 class Follower:
     """Follows `tasks` until it is closed.
 
@@ -98,7 +105,7 @@ class Follower:
                     affected.state = "delivered"
                     return affected
             elif fact["kind"] == "task_ended":
-                if fact["outcome"] == "settled" or len(affected.inputs) > 1:
+                if not _may_have_successor(affected, fact["outcome"]):
                     affected.state = fact["outcome"]
                     return self.tasks.pop(affected.task, affected)
                 self._to_poll.append(affected)
@@ -144,8 +151,8 @@ class Follower:
     async def _poll_task(self, open_task: OpenTask) -> bool:
         """Poll a task. Returns whether it has ended, or has a result for the buyer to accept.
 
-        The node may run a second copy of a slow task. If that copy has finished first, `open_task`
-        refers to the copy from now on.
+        The node may run a second copy of a slow task, or order a task again at another seller. If
+        such a task has taken this one's place, `open_task` refers to it from now on.
         """
         status = await open_task.find_status(self._caller)
         if status is None:
@@ -155,10 +162,7 @@ class Follower:
             return True
         if open_task.task != status["id"]:
             self.tasks[status["id"]] = self.tasks.pop(open_task.task, open_task)
-            open_task.task = status["id"]
-            open_task.is_answered = False
-            open_task.is_judged_late = False
-            open_task.refused = set()
+            open_task.replace_task(status["id"])
         open_task.update(status)
         if open_task.state in FINAL_STATES:
             self.tasks.pop(open_task.task, None)

@@ -181,6 +181,8 @@ class Scheduler:
         self.timing_samples: deque[str] = deque(maxlen=TIMING_SAMPLES_MAX)
         self.tasks = self.other_jobs_tasks = self._items = self._bytes = self._ended = 0
         self.remaining_budget: int | None = None
+        self.ahead_max: int | None = None
+        """The node's limit on the inputs in progress, while the job's verdicts choose sellers."""
         self._committees: set[str] = set()
         self._item_cost = 1.0
         self._first_advice_s = inf
@@ -213,7 +215,10 @@ class Scheduler:
             awaits_run_times=self.awaits_run_times(now_s),
         )
         is_first = self.pace.may_pack and not self.timing_samples
-        return choose_capacity(self.pace, load, None if is_first else self.advice)
+        pace = self.pace
+        if self.ahead_max is not None:
+            pace = pace._replace(ahead=min(pace.ahead or _NO_BOUND, self.ahead_max))
+        return choose_capacity(pace, load, None if is_first else self.advice)
 
     def wants_advice(self) -> bool:
         is_unknown = self.advice.is_measuring and self.advice.items == 1

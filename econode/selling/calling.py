@@ -28,6 +28,8 @@ BATCH_DELAY_S = 0.005
 """The longest time that a piece of a streamed result is held back, to be sent together with the
 pieces that follow it."""
 REJECTING_STATUSES = (400, 413, 415, 422)
+BAD_INPUT = "BadInput"
+"""The rejection code of `econode.BadInput`, which is believed without asking a second seller."""
 _SHELL_CODES = frozenset((126, 127, *range(129, 160)))
 """A shell's exit codes for a program that could not start or was killed by a signal."""
 
@@ -240,6 +242,8 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
     except MemoryError:
         return RunFailed("memory", "out of memory", limit="memory_bytes")
     except BaseException as error:  # the user's code may raise anything, SystemExit too
+        if any(kind.__name__ == BAD_INPUT for kind in type(error).__mro__):
+            return RunFailed("crashed", describe(error), rejection=BAD_INPUT)
         causes = list(_list_causes(error))
         limit = next(filter(None, map(_find_limit, causes)), None)
         if limit or any(map(_is_machine_fault, causes)):
@@ -338,9 +342,21 @@ def _find_limit(error: BaseException) -> str | None:
     return None
 
 
+def _is_outage_status(error: BaseException) -> bool:
+    """Whether an HTTP client's exception says that a service is overloaded, broken, or closed to
+    this seller. OpenAI's, Anthropic's, httpx and requests all carry the response."""
+    try:
+        status = getattr(getattr(error, "response", None), "status_code", None)
+    except Exception:  # a user's property may raise anything
+        return False
+    return isinstance(status, int) and (status in (401, 402, 408, 429) or 500 <= status < 600)
+
+
 def _is_machine_fault(error: BaseException) -> bool:
     names = [kind.__name__ for kind in type(error).__mro__]
     if any(map(_MACHINE_CLASS.fullmatch, names)):
+        return True
+    if _is_outage_status(error):
         return True
     if "CalledProcessError" in names:
         code = getattr(error, "returncode", None)

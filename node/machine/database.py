@@ -2,8 +2,12 @@
 
 import os
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from pathlib import Path
+from typing import Any
+
+import msgspec
+import trio
 
 from econode.machine.databases import ERASE_DELETED
 from node.machine.disk_words import explain
@@ -51,6 +55,56 @@ def _prepare(
             where=str(path),
             remedy="install that release again",
         )
+
+
+class LazyDatabase:
+    """A private database that the first write creates, and whose queries run in a thread.
+
+    `content` names its data in errors. Async methods raise Problem.
+    """
+
+    def __init__(self, path: Path, tables: Iterable[str], version: int, content: str) -> None:
+        self.path = path
+        self._tables = tables
+        self._version = version
+        self._content = content
+        self._db: sqlite3.Connection | None = None
+        self._limiter = trio.CapacityLimiter(1)
+
+    async def close(self) -> None:
+        async with self._limiter:
+            if self._db is not None:
+                self._db.close()
+                self._db = None
+
+    async def _select(self, query: str, *values: object) -> list[Any]:
+        if not self.path.exists():
+            return []
+        return await self._run(lambda db: db.execute(query, values).fetchall())
+
+    async def _run[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
+        """Run `work` in a thread, as one transaction."""
+
+        def run() -> T:
+            if self._db is None:
+                self._db = open_private(self.path, self._tables, self._version, "newer-file")
+            with self._db:
+                self._db.execute("BEGIN")
+                return work(self._db)
+
+        try:
+            return await trio.to_thread.run_sync(run, limiter=self._limiter)
+        except (OSError, sqlite3.Error, msgspec.DecodeError) as error:
+            reason, remedy = str(error), ""
+            if not isinstance(error, msgspec.DecodeError):
+                reason, remedy = explain(error, self.path)
+            raise Problem(
+                "system",
+                f"{self._content} cannot be kept: {reason}",
+                where=str(self.path),
+                remedy=remedy or "restore a backup, or move the file away; then restart the node",
+                status=503,
+            ) from None
 
 
 def explain_damage(error: Exception, path: Path, what: str, verb: str) -> Problem:

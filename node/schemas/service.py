@@ -408,6 +408,7 @@ class TasksSubmitted(Answer, frozen=True):
     The tasks end in log entries after `position`. `notes` explain which capability was chosen if
     several have the same name. `committee` names that of the tasks if the node chose among several.
     `reserved` is the most that each task can cost; `fees` for the request and its keys come on top.
+    `ahead` is the most inputs that a job which judges its results should have under way.
     """
 
     tasks: tuple[str, ...]
@@ -416,6 +417,7 @@ class TasksSubmitted(Answer, frozen=True):
     committee: str | None = None
     reserved: tuple[int, ...] = ()
     fees: int = 0
+    ahead: int | None = None
 
 
 class BlobStored(Answer, frozen=True):
@@ -501,6 +503,8 @@ class Task(Answer, frozen=True):
     """The grown committee that has the task, if the request named `main`."""
     needs: str = ""
     """In words, what the task needs of a machine; empty once it has ended."""
+    why: str = ""
+    """Why its executor has got the task; set where the buyer shows one task."""
 
 
 class TaskPage(Answer, frozen=True):

@@ -22,6 +22,8 @@ from crdt.facts.votes import (
     VoteTerms,
     Weights,
 )
+from econode.formats.failure_codes import RETRIES_MAX
+from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
 from node.schemas.needs import Written, read_avoided, read_needs
@@ -53,6 +55,8 @@ Checks = Literal[
 Tolerance = Annotated[float, msgspec.Meta(ge=0, le=1)]
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 VOTES_DEFAULT = 5
+WRONG_COST_MAX = 10**12
+WrongCost = Annotated[float, msgspec.Meta(ge=0, le=WRONG_COST_MAX)]
 _Amount = Annotated[int, msgspec.Meta(ge=0, le=U63_MAX)]
 
 
@@ -76,6 +80,11 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
 
     `needs` may have the keys `memory` (bytes, or a size such as "4GB"), `cores`, `gpus` and
     `labels`. `avoid` has up to 16 PeerIds of accounts that neither run nor check the task.
+
+    Where only the buyer checks results, its ratings decide who may bid. `will_judge` says that it
+    judges each result, so that unknown sellers get only a trial. `wrong_cost` is the credits that a
+    wrong answer costs it, beyond the price (None: the price of the best-rated seller). A refused
+    result is ordered again at another seller up to `retries` times, within the rest of the budget.
     """
 
     verification: Verification | None = None
@@ -100,6 +109,9 @@ class TaskOptions(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_on
     needs: dict[str, Written] | None = None
     avoid: tuple[str, ...] = ()
     tolerance: Tolerance | None = None
+    will_judge: bool = False
+    wrong_cost: WrongCost | None = None
+    retries: Annotated[int, msgspec.Meta(ge=0, le=RETRIES_MAX)] = 0
 
     def get_verification(self) -> Verification | None:
         if self.verification:
@@ -157,10 +169,13 @@ class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
     """A requester's verdict on a task's result: the share of the agreed price that the requester
     chooses to pay, in parts per million.
 
-    The unpaid credits are destroyed, and 0 rejects the result.
+    The unpaid credits are destroyed, and 0 rejects the result. The paid share of the results is
+    rated right, and the rest wrong. `judged` is the number of results that the requester has
+    judged, by default all; with 0, a payment in full rates nothing.
     """
 
     paid_ppm: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 1_000_000
+    judged: Annotated[int, msgspec.Meta(ge=0, le=PACK_ITEMS_MAX)] | None = None
 
 
 class TaskScore(Answer, frozen=True):

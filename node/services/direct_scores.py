@@ -1,9 +1,9 @@
 """Computes sellers' scores for direct work, from this node's counts and other buyers' summaries."""
 
 from functools import cached_property
-from heapq import nlargest
 
 import trio
+from msgspec.structs import replace
 
 from crdt.direct_reputation import (
     SUMMARY_ADDRESS,
@@ -18,10 +18,9 @@ from crdt.reputation import Masses
 from identity.errors import InvalidBytes
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
+from node.services.raters import list_raters
 from protocols.bounded import put_newest
 
-RATERS_MAX = 128
-"""The most buyers whose summaries are read: those with the most credits."""
 _CACHE_SECONDS = 10.0
 
 
@@ -57,6 +56,12 @@ class DirectScores:
         if outcome.wrong:
             self._computed_at = float("-inf")
 
+    def take_back(self, seller: bytes, price: int) -> None:
+        """Stop counting one delivered call, whose result has turned out wrong."""
+        if tally := self.own_tallies.get(seller):
+            delivered, paid = max(0, tally.delivered - 1), max(0, tally.paid - price)
+            self.own_tallies[seller] = replace(tally, delivered=delivered, paid=paid)
+
     def read_verdict(self, seller: bytes) -> Verdict:
         return self._list_verdicts(_CACHE_SECONDS).get(seller, Verdict())
 
@@ -77,22 +82,10 @@ class DirectScores:
     def read_summaries(self) -> tuple[dict[bytes, tuple[WorkTally, ...]], dict[bytes, int]]:
         """The tallies of each buyer that counts, this node included, and each one's credits."""
         me = self._node.key.public
-        authors = filter(self._is_rater, self._node.logs.directory.get_authors())
-        raters = nlargest(RATERS_MAX, authors, key=self._count_credits)
-        summaries = {rater: self._read(rater) for rater in raters}
+        credits = list_raters(self._node, SUMMARY_ADDRESS)
+        summaries = {rater: self._read(rater) for rater in credits}
         summaries[me] = tuple(self.own_tallies.values())
-        credits = {rater: self._count_credits(rater) for rater in summaries}
         return summaries, credits
-
-    def _is_rater(self, account: bytes) -> bool:
-        directory = self._node.logs.directory
-        if directory.get_data(account, *SUMMARY_ADDRESS) is None or directory.is_frozen(account):
-            return False
-        return not self._node.main.chain.state.is_banned(account)
-
-    def _count_credits(self, account: bytes) -> int:
-        stake = self._node.main.chain.state.stake
-        return stake.get(account, "free") + stake.get(account, "bonded")
 
     def _read(self, rater: bytes) -> tuple[WorkTally, ...]:
         published = self._node.logs.directory.get_data(rater, *SUMMARY_ADDRESS)

@@ -40,6 +40,7 @@ from protocols.calls.model_list import (
     encode_traits,
 )
 from protocols.calls.rates import Rates
+from protocols.ranking.reports import Report, Reports
 from tests.features.models.upstream import Upstream, make_message_stream, make_meter, make_stream
 
 SELLER = PrivateKey(bytes(32)).public
@@ -189,6 +190,10 @@ def make_lists():
 def make_seller_listings():
     offered = OfferedCapability(bytes(32), "native", "1", second_price=100)
     return [schema.encode(SellerListing((offered,), Resources(cores=4)))]
+
+
+def make_reports():
+    return [schema.encode(Reports((Report("digit", bytes(32), 1, 20, 2),)))]
 
 
 def make_summaries():

@@ -85,6 +85,7 @@ from protocols.light_formed import FormedProof, decode_formed_proof, encode_form
 from protocols.light_state import decode_state, verify_state
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
 from protocols.presence import read_presence
+from protocols.ranking.reports import decode_reports
 from protocols.rendezvous import InvalidReply
 from protocols.requests import parse_request
 from protocols.successor.founding import InvalidSuccessor
@@ -440,6 +441,7 @@ TARGETS: dict[str, Target] = {
     "model_traits": Target(decode_traits, (InvalidBytes,), calls.make_traits),
     "model_details": Target(decode_details, (InvalidBytes,), calls.make_details),
     "seller_listing": Target(decode_seller_listing, (InvalidBytes,), calls.make_seller_listings),
+    "rating_reports": Target(decode_reports, (InvalidBytes,), calls.make_reports),
     "work_summary": Target(decode_summary, (InvalidBytes,), calls.make_summaries),
     "model_list": Target(decode_models, (InvalidBytes,), calls.make_lists),
     "file_input": Target(read_file_input, (InvalidBytes,), make_file_inputs),

@@ -56,7 +56,7 @@ _RevokeOption = Annotated[
 ]
 _ForgiveOption = Annotated[
     str | None,
-    typer.Option(metavar="PEERID", help="Forgive this seller a lost check.", parser=read_peer),
+    typer.Option(metavar="PEERID", help="Forgive this seller its wrong results.", parser=read_peer),
 ]
 _ReadOption = Annotated[
     list[str] | None,
@@ -226,12 +226,14 @@ def _show_peers(home: Path | None, json: bool) -> None:
     import msgspec
 
     from node.commands.peers.agreements import render_readers
-    from node.commands.peers.standings import fetch_standings, render_standings
+    from node.commands.peers.standings import render_markets, render_standings
+    from node.features.pooling.partners.routes import STANDINGS
     from node.features.pooling.sharing.routes import TRUSTED
 
     with open_client(home) as client:
         listing = client.peers()
-        partners = [standing for standing in fetch_standings(client) if not standing.this_node]
+        known = client.call(STANDINGS)
+        partners = [standing for standing in known.standings if not standing.this_node]
         readers = client.call(TRUSTED).readers
     head = ("peer", "address", "connected", "rtt ms", "in", "out", "dropped", "last error")
     rows = [
@@ -251,12 +253,14 @@ def _show_peers(home: Path | None, json: bool) -> None:
 
     def render() -> list[str]:
         records = [*render_standings("partner", partners), ""] if partners else []
+        records += [*render_markets(known.markets), ""] if known.markets else []
         records += [*render_readers(readers), ""] if readers and partners else []
         return records + (render_table(head, rows, optional) if rows else ["no peers"])
 
     document = msgspec.to_builtins(listing)
     if partners:
         document["standings"] = msgspec.to_builtins(partners)
+        document["markets"] = msgspec.to_builtins(known.markets)
         document["readers"] = msgspec.to_builtins(readers)
     show(document, json, render)
 

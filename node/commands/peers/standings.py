@@ -7,7 +7,7 @@ from node.commands.common import render_table
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.features.pooling.partners.schemas import Standing
+    from node.features.pooling.partners.schemas import CapabilityMarket, MarketSeller, Standing
     from node.schemas.views import Score
 
 _PPM = 1_000_000
@@ -26,6 +26,28 @@ def render_standings(title: str, standings: Sequence[Standing]) -> list[str]:
         for standing in standings
     ]
     return render_table((title, "reputation", "bond", "record"), rows)
+
+
+def render_markets(markets: Sequence[CapabilityMarket]) -> list[str]:
+    """One row for each seller of each capability."""
+    rows = [
+        (
+            "" if number else market.capability,
+            seller.name or seller.peer_id,
+            _describe_price(seller),
+            _format_score(seller.share_ppm) if seller.delivered else "none",
+            seller.record,
+        )
+        for market in markets
+        for number, seller in enumerate(market.sellers)
+    ]
+    return render_table(("capability", "seller", "price", "your work", "record"), rows)
+
+
+def _describe_price(seller: MarketSeller) -> str:
+    if not seller.is_offering:
+        return "no offer"
+    return "varies" if seller.price is None else f"{seller.price:,.10g}"
 
 
 def render_opinions(standing: Standing, score: Score | None) -> list[str]:

@@ -10,6 +10,7 @@ from node.features.tasks.jobs.meanings import CapabilityLookup
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import JobRecord, TaskEntry
 from node.features.tasks.tasks import versions
+from node.features.tasks.tasks.capability_names import Chosen
 from node.problem import Problem
 from node.schemas.service import TaskBatch, TaskRequest
 from protocols.economy.operations.operation import Operation
@@ -41,7 +42,7 @@ class Buyer:
     def choose(self, _, name, __):
         for id_ in self.offered:
             if name in ("score", id_.hex()):
-                return SimpleNamespace(id=id_)
+                return Chosen(id_, "exact")
         raise Problem("unknown-capability", name)
 
     async def resume(self):

@@ -19,6 +19,7 @@ from functools import partial
 import trio
 
 from econode.formats.commands.messages import WARE
+from econode.selling.calling import BAD_INPUT
 from identity.keys import compute_peer_id
 from node.features.calls.calls.bought_runs import BoughtRuns
 from node.features.calls.calls.deals import IDLE_SECONDS, PING_SECONDS, Deals
@@ -239,7 +240,8 @@ class Buyer:
         search.second_price_max = routing.compute_retry_price_max(
             compute_max_price(exchange.rates, search.meter)
         )
-        if is_final or search.rejected or not self.finder.has_other_seller(search):
+        is_certain = end.rejection == BAD_INPUT
+        if is_final or is_certain or search.rejected or not self.finder.has_other_seller(search):
             raise rejection
         search.rejected = (record, rejection)
 
@@ -269,7 +271,11 @@ class Buyer:
         self.finder.note_conversation(search.order.conversation, record.seller)
         if record.seller in search.plain:
             record.plain_until_ms = read_trio_ms() + _PLAIN_MS
-        if search.rejected is not None:
+        if search.rejected is None:
+            return
+        if search.order.ranking is not None:  # a liar answers everything, so a rating must tell
+            search.order.ranking.rejecter = search.rejected[0].seller
+        else:
             reason = "it rejected an input that another seller took"
             search.rejected[0].note_failure(reason, read_trio_ms())
 

@@ -13,10 +13,10 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.feature import Cut
 from node.features.calls.calls.record_file import RecordFile
-from node.features.calls.calls.roles import InviterBook
 from node.features.calls.calls.totals import TABS_MAX
 from node.machine.beat import await_beat
 from node.place import NodeContext
+from node.services.inviter_book import InviterBook
 from node.services.orders import order
 from node.services.trading import describe_trading
 from node.work.limits import count_workers

@@ -5,19 +5,22 @@ from typing import Annotated, Literal
 
 from fastapi import Path, Query, Request, Response
 
-from identity.keys import compute_peer_id
+from identity.keys import compute_peer_id, parse_peer_id
 from node.api.bodies import answer
-from node.api.checks import CommitteeName
+from node.api.checks import CommitteeName, check_peer
 from node.api.event_stream import OpenStream
 from node.api.handlers.base import Handlers, handles
 from node.api.idempotency import InFlightKeys, check_same
 from node.api.node_service import NodeService
 from node.api.relay import CancellableResponse, ResponseWriter
 from node.features.calls.calls import routes
+from node.features.calls.calls.ranking import CallWishes, make_call_id
 from node.features.calls.calls.service import CallService
 from node.problem import Problem
 from node.routes.route import BYTES
 from node.schemas.service import CAPABILITY_CHARS_MAX
+from node.schemas.task_options import WRONG_COST_MAX
+from node.services.ranking.words import make_headers
 from protocols.calls.rates import MICRO
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -28,6 +31,23 @@ Name = Annotated[
 ]
 CallMode = Annotated[
     Literal["call", "stream"], Query(description="stream: the output is sent as it is made.")
+]
+_WillJudge = Annotated[bool, Query(description="Whether the result is going to be rated.")]
+_WrongCost = Annotated[
+    float | None,
+    Query(
+        ge=0,
+        le=WRONG_COST_MAX,
+        description="The credits that a wrong answer costs; by default the best seller's price.",
+    ),
+]
+_After = Annotated[
+    str | None,
+    Query(
+        max_length=1_024,
+        description="The PeerIds, separated by commas, of the sellers whose answers to this input"
+        " were refused. The call goes to another one that is not known for wrong answers.",
+    ),
 ]
 
 
@@ -44,13 +64,18 @@ class CallHandlers(Handlers):
         request: Request,
         name: Name,
         by: CallMode = "call",
+        will_judge: _WillJudge = False,
+        wrong_cost: _WrongCost = None,
+        after: _After = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """Call a capability at a seller: the body is the input, and the response is the result.
 
-        Nobody checks the result, as the header Econode-Checks says. Econode-Price and
-        Econode-Seller give the price in credits and who ran it. A stream lacks these two; if it
-        fails midway, it ends without its last chunk. Hanging up stops the call.
+        Nobody checks the result, as the header Econode-Checks says. Econode-Result is its id for
+        POST /v1/ratings. Econode-Price and Econode-Seller give the price in credits and who ran it.
+        The percent-encoded Econode-Why says why, and Econode-Warning is set if that seller is known
+        for wrong answers. A stream lacks these four; if it fails midway, it ends without its last
+        chunk. Hanging up stops the call.
 
         A repeat with the same Idempotency-Key gets the same result for free. That holds for the
         latest results while the node runs, and not for a stream.
@@ -59,29 +84,41 @@ class CallHandlers(Handlers):
         if committee != MAIN_COMMITTEE:
             detail = f"expected the committee {MAIN_COMMITTEE} for a call, got {committee}"
             raise Problem("invalid-request", detail, where="committee", remedy="leave it out")
+        peers = after.split(",") if after else ()
+        tried = tuple(parse_peer_id(check_peer("after", peer)) for peer in peers)
+        wishes = CallWishes(make_call_id(), will_judge, wrong_cost, tried)
         if by == "stream":
-            return CancellableResponse(partial(self._stream, name, data), BYTES, _UNCHECKED)
-        return CancellableResponse(partial(self._call, request, name, data), BYTES, _UNCHECKED)
+            headers = _UNCHECKED | {"econode-result": wishes.id}
+            return CancellableResponse(partial(self._stream, name, data, wishes), BYTES, headers)
+        call = partial(self._call, request, name, data, wishes)
+        return CancellableResponse(call, BYTES, _UNCHECKED)
 
-    async def _call(self, request: Request, name: str, data: bytes, outlet: ResponseWriter) -> None:
+    async def _call(
+        self, request: Request, name: str, data: bytes, wishes: CallWishes, outlet: ResponseWriter
+    ) -> None:
         calls = self._node.services[CallService]
         with self._keys.hold(request.scope, data) as keyed:
             if keyed is not None and (earlier := calls.get_cached_result(keyed.key)):
-                earlier_request, receipt = earlier
+                earlier_request, outcome = earlier
                 check_same(earlier_request, keyed.request)
             else:
-                receipt = await calls.call(name, data)
+                outcome = await calls.call(name, data, wishes)
                 if keyed is not None:
-                    calls.cache_result(keyed.key, keyed.request, receipt)
+                    calls.cache_result(keyed.key, keyed.request, outcome)
+        receipt = outcome.receipt
         headers = {
+            "econode-result": outcome.id,
+            **make_headers(outcome.why, outcome.warning),
             "econode-price": f"{receipt.paid.price / MICRO:.6f}",
             "econode-seller": compute_peer_id(receipt.seller),
         }
         await outlet.end(b"".join(receipt.pieces), headers)
 
-    async def _stream(self, name: str, data: bytes, outlet: ResponseWriter) -> None:
+    async def _stream(
+        self, name: str, data: bytes, wishes: CallWishes, outlet: ResponseWriter
+    ) -> None:
         calls = self._node.services[CallService]
-        await calls.call(name, data, lambda pieces: outlet.write(b"".join(pieces)))
+        await calls.call(name, data, wishes, lambda pieces: outlet.write(b"".join(pieces)))
         await outlet.end(b"")
 
     @handles(routes.LIST)

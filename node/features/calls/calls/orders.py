@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from econode.outcomes import REJECTED
 from node.features.calls.calls.exchanges import BoughtRun, Paid, Unpaid
 from node.features.calls.calls.payer import Payer
+from node.features.calls.calls.ranking import CallRanking
 from node.problem import Problem
 from protocols.calls import routing
 from protocols.calls.metering import ByteMeter
@@ -40,6 +41,8 @@ class Order:
     choose: Callable[
         [Sequence[tuple[SellerRecord, int]], int, bytes | None], SellerRecord | None
     ] = routing.choose
+    ranking: CallRanking | None = None
+    """If given, the buyer's ratings decide among which sellers `choose` chooses."""
     work: str = ""
     """The kind of work whose agreed price holds; empty if the caller has checked that."""
     seller: bytes | None = None

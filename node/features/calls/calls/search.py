@@ -207,13 +207,19 @@ class SellerFinder:
         if market.is_deciding and not ready:
             return None
         previous_seller = self._conversations.get(search.order.conversation or b"")
-        record = search.order.choose(search.price_for_comparison(priced), now_ms, previous_seller)
+        ranking = search.order.ranking
+        rivals = search.price_for_comparison(priced)
+        if ranking is not None:
+            expects_quote = any(map(self._wire.can_reach, market.waiting))
+            rivals = ranking.shortlist(rivals, now_ms, expects_quote=expects_quote)
+        record = search.order.choose(rivals, now_ms, previous_seller)
         prices = {candidate.seller: price_max for candidate, price_max in priced}
         if record is not None and all(candidate is not record for candidate, _ in ready):
             others = self._prepare_seller(search, record, prices[record.seller], ready)
-            record = search.order.choose(
-                search.price_for_comparison(others), now_ms, previous_seller
-            )
+            rivals = search.price_for_comparison(others)
+            if ranking is not None:
+                rivals = ranking.shortlist_substitutes(rivals)
+            record = search.order.choose(rivals, now_ms, previous_seller)
         if record is None:
             return None
         reserve = partial(self._spending.reserve, grows=record.seller in search.budgets)
@@ -227,6 +233,8 @@ class SellerFinder:
             self._prepayments.cover(deal.tab, price_max, self._deals.nursery)
         if search.order.work and record.rates:
             self._prices.note_purchase(record.seller, search.order.work, price_call(record.rates))
+        if ranking is not None:
+            ranking.note_awarded(record.seller)
         for listener in self._listeners:
             listener.note_award(search, record, priced, record.seller == previous_seller)
         return deal, record, price_max
@@ -245,6 +253,8 @@ class SellerFinder:
                 continue
             initial_pause_ms = search.initial_pauses_ms.setdefault(seller, record.paused_until_ms)
             has_failed = record.paused_until_ms > initial_pause_ms and not self._is_ready(record, 0)
+            if order.ranking is not None and order.ranking.is_ruled_out(seller):
+                continue
             if objection := order.judge(seller, record.rates) or self._judge_price(search, record):
                 record.note = objection
             elif search.tries[seller] < TRIES_PER_SELLER and not has_failed:

@@ -7,6 +7,8 @@ It is paid from a tab, the buyer's payment channel with that seller.
 from collections.abc import Iterator
 from dataclasses import replace
 from functools import lru_cache, partial
+from hashlib import sha256
+from typing import NamedTuple
 
 import trio
 
@@ -14,29 +16,41 @@ from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
 from node.features.calls.calls import schemas
 from node.features.calls.calls.buyer import Buyer
-from node.features.calls.calls.market import ABOVE_POSTED
+from node.features.calls.calls.market import ABOVE_POSTED, Market
 from node.features.calls.calls.orders import Deliver, Order, Receipt
 from node.features.calls.calls.outlook import Outlook
+from node.features.calls.calls.ranking import CallRanking, CallWishes
 from node.features.calls.calls.seller import Seller
 from node.features.calls.calls.totals import Totals
 from node.features.calls.calls.wares import takes_calls
 from node.features.calls.calls.wire import Wire
 from node.features.calls.listings.service import Listings
-from node.features.tasks.tasks.capability_names import Chosen
+from node.features.tasks.tasks.capability_names import Chosen, name_group
 from node.place import NodeContext
 from node.problem import Problem
 from node.services.agreed_prices import name_capability
+from node.services.ranking.book import RatingBook
 from protocols.agents.price_list import PRICES, decode_prices, make_rates
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.tabs import PURPOSE, Terms
 from protocols.economy.cells.rules import make_prepaid_cell_name
+from protocols.ranking.choice import Demand
 
 NAMES_MAX, NAME_SECONDS = 256, 2.0
 """The size and lifetime of the cache of resolved capability names. Resolving reads every offer."""
 RESULTS_MAX, RESULT_BYTES_MAX = 4_096, 128 << 20
 """The most results that are kept for repeated requests, and their greatest total size."""
 _decode_prices = lru_cache(NAMES_MAX)(decode_prices)
+
+
+class CallOutcome(NamedTuple):
+    """A successful call, with the `id` by which it is rated, and the reason for its seller."""
+
+    id: str
+    receipt: Receipt
+    why: str
+    warning: str
 
 
 class CallService:
@@ -49,30 +63,39 @@ class CallService:
         self._seller = node.services[Seller]
         self._totals = node.services[Totals]
         self._listings = node.services[Listings]
+        self._ratings = node.services[RatingBook]
         self._names: dict[str, tuple[float, Chosen]] = {}
-        self._results: dict[str, tuple[bytes, Receipt]] = {}
+        self._results: dict[str, tuple[bytes, CallOutcome]] = {}
         self._result_bytes = 0
 
-    async def call(self, name: str, data: bytes, deliver: Deliver | None = None) -> Receipt:
+    async def call(
+        self, name: str, data: bytes, wishes: CallWishes, deliver: Deliver | None = None
+    ) -> CallOutcome:
         await self._buyer.refresh_market(is_known=name in self._names)
         capability = self._resolve_capability(name)
-        sellers = partial(self._list_sellers, capability)
-        judge = partial(self._find_rate_refusal, capability.id)
-        order = Order(capability.id, name, sellers, data, judge=judge)
+        # Where several ids compete, the market must outlast any of them.
+        key = sha256(capability.group.encode()).digest() if capability.rivals else capability.id
+        sellers = partial(self._list_sellers, key, capability)
+        judge = partial(self._find_rate_refusal, self._buyer.get_market(key, name, sellers))
+        ranking = CallRanking(self._ratings, capability.name, wishes)
+        order = Order(key, name, sellers, data, judge=judge, ranking=ranking)
         order.work = name_capability(capability.name)
-        return await self._buyer.call(order, deliver)
+        receipt = await self._buyer.call(order, deliver)
+        ranking.note_delivered(receipt.seller, receipt.paid.price)
+        return CallOutcome(wishes.id, receipt, ranking.why, ranking.warning)
 
-    def cache_result(self, key: str, request: bytes, receipt: Receipt) -> None:
+    def cache_result(self, key: str, request: bytes, outcome: CallOutcome) -> None:
         """Cache a call's result under its idempotency `key`, for repeats. `request` is the
         request's digest, with which a repeat must agree.
         """
-        self._results[key] = (request, replace(receipt, pieces=[b"".join(receipt.pieces)]))
+        receipt = replace(outcome.receipt, pieces=[b"".join(outcome.receipt.pieces)])
+        self._results[key] = (request, outcome._replace(receipt=receipt))
         self._result_bytes += sum(map(len, receipt.pieces))
         while len(self._results) > RESULTS_MAX or self._result_bytes > RESULT_BYTES_MAX:
             _, oldest = self._results.pop(next(iter(self._results)))
-            self._result_bytes -= len(oldest.pieces[0])
+            self._result_bytes -= len(oldest.receipt.pieces[0])
 
-    def get_cached_result(self, key: str) -> tuple[bytes, Receipt] | None:
+    def get_cached_result(self, key: str) -> tuple[bytes, CallOutcome] | None:
         return self._results.get(key)
 
     def _resolve_capability(self, name: str) -> Chosen:
@@ -87,16 +110,22 @@ class CallService:
             raise Problem("needs-task", detail, remedy=f"use: econode run {name}", status=409)
         return capability
 
-    def _list_sellers(self, capability: Chosen) -> list[bytes]:
-        """The sellers of a capability, the cheapest first. Those that may have stopped are last."""
-        prices = {}
+    def _list_sellers(self, key: bytes, capability: Chosen) -> list[bytes]:
+        """The sellers in the market `key`, the cheapest first. Those that may have stopped, or are
+        known for wrong answers, are last."""
+        prices, ids = {}, {}
+        group = capability.group if capability.rivals else None
         for seller, offered in self._listings.list_offers().items():
             for offer in offered:
                 is_same = (offer.id, offer.verification) == (capability.id, capability.verification)
-                if is_same and takes_calls(offer):
-                    posted = self.read_rates(seller, capability.id)
+                if (is_same or name_group(offer) == group) and takes_calls(offer):
+                    ids[seller] = offer.id
+                    posted = self.read_rates(seller, offer.id)
                     prices[seller] = float("inf") if posted is None else posted.per_call
-        return sorted(prices, key=lambda seller: (not self._seems_present(seller), prices[seller]))
+        if market := self._buyer.markets.get(key):
+            market.ids = ids
+        is_bad = partial(self._ratings.rank(capability.name).is_bad, rivals=ids, demand=Demand())
+        return sorted(prices, key=lambda x: (not self._seems_present(x), is_bad(x), prices[x]))
 
     def _seems_present(self, seller: bytes) -> bool:
         has_offer = bool(self._node.main.chain.state.get_offer(seller))
@@ -112,8 +141,8 @@ class CallService:
         except InvalidBytes, KeyError:
             return None
 
-    def _find_rate_refusal(self, capability: bytes, seller: bytes, rates: Rates) -> str:
-        posted = self.read_rates(seller, capability)
+    def _find_rate_refusal(self, market: Market, seller: bytes, rates: Rates) -> str:
+        posted = self.read_rates(seller, market.get_id(seller))
         return "" if posted is None or rates.is_within(posted) else ABOVE_POSTED
 
     def describe(self) -> schemas.Tabs:

@@ -6,25 +6,22 @@ from math import inf
 import trio
 
 from crdt.direct_reputation import SUMMARY_ADDRESS, Verdict, WorkSummary, WorkTally
-from crdt.items import Data
-from crdt.replica import ReplicaFull
 from identity import schema
 from node.features.calls.calls.roles import Rater
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
-from node.replication.outbox import OutboxFull
-from node.replication.peer_logs import LogClosed
 from node.services.direct_scores import DirectScores
+from node.services.ranking.book import CallRatingListener
+from node.services.raters import publish_ratings
 
 PAUSE_SECONDS, URGENT_PAUSE_SECONDS = 3_600.0, 300.0
 """The least time between two summaries, and the least before one that reports bad work."""
 PROMPT_SUMMARIES = 16
 """A seller's first wrong result is published without a pause, so often in URGENT_PAUSE_SECONDS."""
 _SHUTDOWN_TIMEOUT_SECONDS = 0.5
-_UNPUBLISHED = "this node's ratings of sellers are not published"
 
 
-class Ratings(Rater):
+class Ratings(Rater, CallRatingListener):
     """Rates the sellers of direct work. The published summary is also the counts' only store, so a
     crash loses the outcomes since then."""
 
@@ -58,6 +55,14 @@ class Ratings(Rater):
             self._urgent.set()
         self._changed.set()
 
+    def note_call_rated(self, seller: bytes, price: int, *, is_right: bool) -> None:
+        if is_right:
+            self.note_outcome(seller, True, price)
+        else:
+            self._scores.take_back(seller, price)
+            self._changed.set()
+            self._urgent.set()
+
     async def run(self) -> None:
         while True:
             await self._changed.wait()
@@ -85,15 +90,7 @@ class Ratings(Rater):
         return [self._warning] if self._warning else []
 
     async def _publish(self) -> None:
-        logs = self._node.logs
         value = schema.encode(WorkSummary(tuple(self._scores.own_tallies.values())))
-        self._warning = ""
-        if not logs.directory.has_room(self._node.key.public, SUMMARY_ADDRESS, len(value)):
-            self._warning = f"{_UNPUBLISHED}: its data is full; see `econode data --help`"
-        else:
-            try:
-                await logs.write(Data(*SUMMARY_ADDRESS, value))
-            except (LogClosed, OutboxFull, ReplicaFull) as error:
-                self._warning = f"{_UNPUBLISHED}: {error}"
+        self._warning = await publish_ratings(self._node, SUMMARY_ADDRESS, value)
         if self._warning:
             self._changed.set()

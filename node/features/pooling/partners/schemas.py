@@ -124,16 +124,46 @@ class GossipedLog(Answer, frozen=True):
     forked: bool
 
 
+class MarketSeller(Answer, frozen=True):
+    """One seller of a capability, as this node knows it.
+
+    `price` is its posted price for a call or a task, in credits; None if it posts none, or does not
+    offer the capability now. `right` and `wrong` are this node's ratings, and the `heard` ones
+    those of all other buyers. `share_ppm` is its part of this node's `delivered` results.
+    """
+
+    peer_id: str
+    name: str | None
+    is_offering: bool
+    price: float | None
+    record: str
+    right: int
+    wrong: int
+    delivered: int
+    heard_right: int
+    heard_wrong: int
+    share_ppm: int
+
+
+class CapabilityMarket(Answer, frozen=True):
+    """The sellers of one capability's name, the busiest first."""
+
+    capability: str
+    sellers: tuple[MarketSeller, ...]
+
+
 class Standings(Answer, frozen=True):
     """The records of the first of `count` accounts, the best first, and the gossip behind them.
 
-    `logs` are the most recently changed ones of the `log_count` that this node holds.
+    `logs` are the most recently changed ones of the `log_count` that this node holds. `markets` has
+    the records by capability.
     """
 
     standings: tuple[Standing, ...]
     count: int
     logs: tuple[GossipedLog, ...]
     log_count: int
+    markets: tuple[CapabilityMarket, ...] = ()
 
 
 class AwardBid(Answer, frozen=True):

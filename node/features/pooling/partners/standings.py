@@ -11,6 +11,7 @@ from identity.keys import compute_peer_id
 from node.features.joining.names.service import Naming
 from node.features.models.models.judging.reviewer import Reviewer
 from node.features.pooling.partners.gossip import list_logs
+from node.features.pooling.partners.markets import list_markets
 from node.features.pooling.partners.schemas import Opinion, Standing, Standings
 from node.features.pooling.partners.score_history import ScoreHistory
 from node.machine.clock import read_clock_ms
@@ -109,7 +110,8 @@ class StandingView:
         accounts.update(task_scores, filter(node.main.is_account, opinions))
         listed = sorted(accounts if only is None else [only], key=rank)
         standings = tuple(map(describe_one, listed[:STANDINGS_MAX]))
-        return Standings(standings, len(listed), list_logs(node), len(authors))
+        markets = list_markets(node, names) if only is None else ()
+        return Standings(standings, len(listed), list_logs(node), len(authors), markets)
 
     def _collect_opinions(self) -> dict[bytes, list[Opinion]]:
         """Each seller's ratings, weighed as for its score. Buyers without weight are left out."""

@@ -13,13 +13,13 @@ import trio
 from identity.keys import parse_peer_id
 from identity.schema import Key
 from node.feature import Cut
-from node.features.calls.calls.roles import InviterBook
 from node.features.tasks.forecasts.inviters import CHAIN_MAX, trace_inviters
 from node.home.config_sharing import Sharing
 from node.machine.beat import await_beat
 from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
 from node.problem import Problem
+from node.services.inviter_book import InviterBook
 
 FILE = "inviters.json"
 ACCOUNTS_MAX = 16_384

@@ -1,16 +1,27 @@
 """Registers the services and metrics that forecast tasks' run times and demand, and that keep this
-node's records of which sellers passed or failed its checks.
+node's records of sellers: their checks, and its ratings of their answers.
 """
 
 from node.feature import Feature, Metric
 from node.features.tasks.forecasts import outvoted, seller_records
 from node.features.tasks.forecasts.handlers import SellerRecordHandlers
 from node.features.tasks.forecasts.service import Forecasts
+from node.services.ranking.book import RatingBook
+from node.services.ranking.hearsay import HearsayReader
+from node.services.ranking.publisher import RatingPublisher
+from node.services.ranking.store import FILE as RATINGS_FILE
 
 _LABELS = ("committee", "capability")
 FEATURE = Feature(
     handlers=SellerRecordHandlers,
-    per_node=(outvoted.Outvoted, seller_records.SellerRecords),
+    per_node=(
+        outvoted.Outvoted,
+        seller_records.SellerRecords,
+        HearsayReader,
+        RatingBook,
+        RatingPublisher,
+    ),
+    databases=(RATINGS_FILE,),
     per_committee=(Forecasts, outvoted.OutvotedListener),
     files={
         outvoted.FILE_NAME: outvoted.FILE_BYTES_MAX,
@@ -19,6 +30,7 @@ FEATURE = Feature(
     on_cut={
         outvoted.FILE_NAME: "a wrong result stays wrong",
         seller_records.FILE_NAME: "a passed check stays passed",
+        RATINGS_FILE: "a rating stays true, and a new task replaces one with its id",
     },
     metrics=(
         Metric(

@@ -25,8 +25,8 @@ class SellerRecordHandlers(Handlers):
     async def _forgive(self, peer: str) -> Response:
         """Stop avoiding and suspecting a seller, and list all sellers' records.
 
-        Its lost vote no longer counts against the accounts that it invited, either. Its models'
-        records begin anew.
+        Its lost vote no longer counts against the accounts that it invited, either. The records
+        of its models and capabilities begin anew.
         """
         seller = parse_peer_id(check_peer("peer", peer))
         await self._node.services[SellerRecords].forgive(seller)

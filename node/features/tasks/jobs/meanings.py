@@ -28,16 +28,20 @@ class CapabilityName(msgspec.Struct, frozen=True, array_like=True):
 
 
 class ResolvedName(msgspec.Struct, frozen=True, array_like=True):
-    """The capability id that a name resolves to in the current attempt at a job."""
+    """The capability id that a name resolves to in the current attempt at a job.
+
+    With a `group` (`NAME@VERSION`), that id stands for all the competing offers of that version.
+    """
 
     named: CapabilityName
     id: bytes
+    group: str = ""
 
 
 class CapabilityLookup(NamedTuple):
-    """A service that gives the id which a name stands for now, or None if nobody offers it."""
+    """A service that resolves a job's name again. It stays as it is if nobody offers it."""
 
-    find: Callable[[CapabilityName], Awaitable[bytes | None]]
+    renew: Callable[[ResolvedName], Awaitable[ResolvedName]]
 
 
 def explain_capability_change(name: str, earlier: bytes, present: bytes) -> Problem:

@@ -145,8 +145,7 @@ class Jobs:
         more, it keeps its earlier id, so that a finished job can still return its results.
         """
         for key, known in list(record.meanings.items()):
-            current_id = await self._node.services[CapabilityLookup].find(known.named)
-            record.meanings[key] = ResolvedName(known.named, current_id or known.id)
+            record.meanings[key] = await self._node.services[CapabilityLookup].renew(known)
         after = 0
         has_more = bool(record.tasks and not record.meanings)
         while has_more:
@@ -177,7 +176,8 @@ class Jobs:
             else:
                 continue
             if earlier_id != current_id:
-                record.meanings[named.key] = ResolvedName(named, earlier_id)
+                group = known.group if known else ""
+                record.meanings[named.key] = ResolvedName(named, earlier_id, group)
                 self._store.put(record.id, record)
                 raise explain_capability_change(named.name, earlier_id, current_id)
 

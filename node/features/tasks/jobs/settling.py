@@ -92,7 +92,9 @@ class Settling:
             if index < len(names):
                 named = names[index]
                 entry.named = named.key
-                record.meanings.setdefault(named.key, ResolvedName(named, spec.capability))
+                first = ResolvedName(named, spec.capability)
+                if (meaning := record.meanings.setdefault(named.key, first)).group:
+                    entry.capability = meaning.id
             self.follow(job, entry)
             self._store.put_task(record, entry.number, entry)
         if any(marks) or record.order.budget is not None:
@@ -138,6 +140,17 @@ class Settling:
                         self._record_end(job, entry, row, paid, awarded_ms)
             if not job.open:
                 self.busy_jobs.discard(job)
+
+    async def note_replaced(self, job: Job, row: TaskRow) -> None:
+        """Stop counting the inputs of a task that has ended, since another task has them now."""
+        await self.settle(job)
+        record = job.record
+        if row.state == "settled":
+            record.done = max(0, record.done - row.items)
+        elif row.state == "failed" and row.items == 1:
+            record.failed = max(0, record.failed - 1)
+            record.reason = record.reason if record.failed else ""
+        self._store.put(record.id, record)
 
     async def rewind(self, job: Job, cut: Cut) -> None:
         """After the ledger was rolled back to `cut`, drop the job's tasks that it no longer has,

@@ -3,7 +3,8 @@ capability's id.
 
 Names are not registered: two sellers may offer different capabilities under one name, by mistake or
 on purpose. So a name means the capability that most sellers offer under it; for another one, give
-the version or the id. The code calls sellers `agents`.
+the version or the id. Where only the buyer checks results, all offers of that name and version
+compete, whatever their descriptions. The code calls sellers `agents`.
 
 An offer also says how results are checked (`exact`: by running the task again). A seller must not
 be able to escape checks by claiming a weaker method. So a built-in capability counts only if
@@ -54,6 +55,11 @@ class Chosen:
     """The relative tolerance within which its results are compared, if it declares one."""
     takes_files: bool = False
     name: str = ""
+    group: str = ""
+    """`NAME@VERSION`, if all offers of that name and version compete, whatever their ids. That
+    holds where only the buyer checks results, and has not named an id."""
+    rivals: tuple[bytes, ...] = ()
+    """The other ids in the `group`, the commonest first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,8 +94,11 @@ def choose_capability(
         raise _explain_absence(state, offers, named, verification)
     best = _choose_claim(state, claims, buyer)
     item = best.item
+    group = name_group(item) if named != item.id.hex() else ""
+    rivals = [x for x in claims if group and x is not best and name_group(x.item) == group]
+    rivals.sort(key=lambda claim: _measure_support(state, claim.agents), reverse=True)
     note = ""
-    if len(claims) > 1:
+    if len(claims) > 1 + len(rivals):
         note = (
             f"{len(claims)} capabilities are called {named!r}; this is {item.name}@{item.version} "
             f"({item.verification}), id {item.id.hex()}, which {len(best.agents)} agents offer; "
@@ -97,7 +106,17 @@ def choose_capability(
         )
     tolerance = None if item.tolerance is UNSET else item.tolerance / TOLERANCE_ONE
     form = item.answers or None
-    return Chosen(item.id, item.verification, note, form, tolerance, bool(item.files), item.name)
+    ids = tuple(claim.item.id for claim in rivals)
+    return Chosen(
+        item.id, item.verification, note, form, tolerance, bool(item.files), item.name, group, ids
+    )
+
+
+def name_group(item: OfferedCapability) -> str:
+    """The `Chosen.group` of an offer; empty if it competes only with offers of its id. A command
+    with files declares its parameters, which another description need not share."""
+    is_judged_by_buyer = WAYS[item.verification].is_unchecked and item.name != ACCEPTED_CAPABILITY
+    return f"{item.name}@{item.version}" if is_judged_by_buyer and not item.files else ""
 
 
 def list_names(state: EconomyState) -> dict[bytes, str]:

@@ -5,12 +5,15 @@ results, keep unread results and explain failures."""
 from node.feature import Feature
 from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.failures import Failures
+from node.features.tasks.tasks.follow_ups import FollowUps
 from node.features.tasks.tasks.handlers import TaskHandlers
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.key_giver import KeyGiver
+from node.features.tasks.tasks.latest_bids import LatestBids
 from node.features.tasks.tasks.planner import TaskPlanner
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.run_times import RunTimes
+from node.features.tasks.tasks.submitter import TaskSubmitter
 from node.features.tasks.tasks.unread import OpenedTasks, UnreadResults
 from node.features.tasks.tasks.unread_store import FILE as UNREAD_FILE
 from node.features.tasks.tasks.versions import make_lookup
@@ -27,6 +30,9 @@ FEATURE = Feature(
         Teller,
         RunTimes,
         Hurrier,
+        LatestBids,
+        TaskSubmitter,
+        FollowUps,
         TaskPlanner,
         OpenedTasks,
         lambda place: Failures(place, place.services[RunReports]),

@@ -15,9 +15,12 @@ from node.features.tasks.tasks import routes
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.items import split_id
 from node.features.tasks.tasks.planner import TaskPlanner
-from node.features.tasks.tasks.schemas import HurryOrder, TaskPlanOrder
+from node.features.tasks.tasks.ratings import rate_call
+from node.features.tasks.tasks.schemas import HurryOrder, RatingOrder, TaskPlanOrder
 from node.schemas import service
 from node.schemas.task_options import TaskState
+from node.services.ranking.book import CALL_PREFIX, RatingBook
+from node.services.ranking.words import make_headers
 from protocols.genesis import MAIN_COMMITTEE
 
 Anywhere = Annotated[
@@ -95,7 +98,9 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Download the output of a task as raw bytes.
 
-        With `proof`, the response proves the log record that names the output's SHA-256.
+        With `proof`, the response proves the log record that names the output's SHA-256. Without
+        it, the percent-encoded header Econode-Why says why this seller has got the task, and
+        Econode-Warning is set if the seller is known for wrong answers.
         """
         task_service = await self._locate(committee, prefix)
         if proof:
@@ -104,7 +109,9 @@ class TaskHandlers(Handlers):
             return answer(
                 await self._node.proofs.prove(task_service.get_id(), "result", task.id, item)
             )
-        return give_bytes(await task_service.result(prefix.lower()))
+        response = give_bytes(await task_service.result(prefix.lower()))
+        response.headers.update(make_headers(*await task_service.explain_award(prefix.lower())))
+        return response
 
     @handles(routes.LOGS)
     async def _logs(
@@ -130,7 +137,23 @@ class TaskHandlers(Handlers):
         once the payment is settled."""
         body = parse(await request.body(), service.TaskAnswer)
         task_service = await self._locate(committee, prefix)
-        return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm))
+        return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm, body.judged))
+
+    @handles(routes.RATE)
+    async def _rate(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
+        """Rate the result of a call or a task as right or wrong. That changes no payment, and
+        replaces an earlier rating of it.
+
+        Ratings decide which sellers get this node's next orders. Other buyers hear only of those
+        by the owner, and by tokens that may `operate`.
+        """
+        body = parse(await request.body(), RatingOrder)
+        result = body.result.lower()
+        if result.startswith(CALL_PREFIX):
+            book = self._node.services[RatingBook]
+            return answer(await rate_call(book, result, is_right=body.right))
+        task_service = await self._locate(committee, result)
+        return answer(await task_service.rate_task(result, body.right))
 
     @handles(routes.CANCEL)
     async def _cancel(

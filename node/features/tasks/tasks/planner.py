@@ -1,6 +1,7 @@
 """Estimates what tasks would cost and who would run them, without submitting any."""
 
 import dataclasses
+from functools import partial
 
 from msgspec.structs import replace
 
@@ -10,9 +11,12 @@ from node.agents.supply import gather_supply, quote_task
 from node.features.tasks.forecasts.jobs import forecast_job
 from node.features.tasks.forecasts.service import Forecasts
 from node.features.tasks.tasks import schemas
+from node.features.tasks.tasks.capability_names import Chosen
 from node.features.tasks.tasks.run_reports import RunReports
-from node.features.tasks.tasks.specs import choose_for, make_checked_terms
+from node.features.tasks.tasks.shortlists import TaskSketch, make_shortlist
+from node.features.tasks.tasks.specs import Offering, choose_for, gather_rivals, make_checked_terms
 from node.place import Place
+from node.schemas.task_options import TaskOptions
 from node.services.readers import Readers
 from protocols.agents.quotes import RequestedTerms
 from protocols.agents.task_plan import make_demand, plan_tasks
@@ -31,10 +35,10 @@ class TaskPlanner:
         await place.services[Readers].catch_up()
         verification = request.options.get_verification()
         capability = choose_for(place, request.capability, verification)
-        terms = make_checked_terms(place, capability, request.options)
-        supply = await gather_supply(place, capability.id, capability.verification, terms)
-        if terms.needs or terms.avoid or not supply.sellers:
-            check_fit(place, capability.id, terms)
+        offerings = await gather_rivals(capability, partial(self._gather, request.options))
+        sketch = TaskSketch(request.options, request.budget, request.input_bytes)
+        shortlist = make_shortlist(place, offerings, sketch)
+        capability, supply, terms = shortlist.offering
         terms = place.services[Forecasts].add_run_time(
             terms, supply, capability.id, request.input_bytes or None
         )
@@ -43,14 +47,18 @@ class TaskPlanner:
             terms,
             request.budget,
             request.duration_ms,
-            request.options.mechanism,
+            request.options.mechanism or shortlist.mechanism,
         )
         quote = quote_task(place, supply, task)
         demand = make_demand(capability.id, request.count, quote)
         plan = plan_tasks(place.chain.state, place.node.key.public, demand, supply.recent)
+        favourite = shortlist.choice and compute_peer_id(shortlist.choice.favourite.seller)
+        expected = (f"{favourite} is expected to win: {shortlist.why}",) if favourite else ()
         return schemas.TaskPlan(
             **{
                 **dataclasses.asdict(plan),
+                "favourite": favourite,
+                "why": (*plan.why, *expected),
                 "position": place.chain.get_position(),
                 "capability": request.capability,
                 "count": request.count,
@@ -66,6 +74,14 @@ class TaskPlanner:
                 ),
             }
         )
+
+    async def _gather(self, options: TaskOptions, chosen: Chosen) -> Offering:
+        place = self._place
+        terms = make_checked_terms(place, chosen, options)
+        supply = await gather_supply(place, chosen.id, chosen.verification, terms)
+        if terms.needs or terms.avoid or not supply.sellers:
+            check_fit(place, chosen.id, terms)
+        return Offering(chosen, supply, terms)
 
     async def add_absent(self, plan: schemas.TaskPlan) -> schemas.TaskPlan:
         """Add to the plan which bidders are not connected now, and how many cores the others have.

@@ -22,6 +22,16 @@ LOGS = Route("GET", "/v1/tasks/{prefix}/logs", schemas.TaskLog, right="read", pr
 ANSWER = Route(
     "POST", "/v1/tasks/{prefix}/answer", Task, right="trade", repeat="harmless", body=TaskAnswer
 )
+RATE = Route(
+    "POST",
+    "/v1/ratings",
+    schemas.Rated,
+    right="trade",
+    repeat="harmless",
+    replay="never",
+    body=schemas.RatingOrder,
+    problems=(404, 409),
+)
 CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat="harmless")
 REJECTIONS = Route(
     "GET", "/v1/tasks/{prefix}/rejections", schemas.Rejections, right="read", problems=(409,)

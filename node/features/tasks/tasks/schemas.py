@@ -57,9 +57,14 @@ class PackSize(Answer, frozen=True):
 
 class Rejections(Answer, frozen=True):
     """The inputs of a pack (a task with many inputs) that the capability rejected: for the number
-    of each such input, the reason."""
+    of each such input, the reason.
+
+    If they are `doubtful`, nobody has checked them, and there are other sellers. Submit each such
+    input as a task of its own, which the node tries at a second seller.
+    """
 
     reasons: dict[str, str]
+    doubtful: bool = False
 
 
 class Dispute(Answer, frozen=True):
@@ -183,3 +188,26 @@ class TaskPlan(Answer, frozen=True):
     to a member."""
     cores: int = 0
     """With `presence`: the cores that the other bidders' owners state, all together."""
+    favourite: str | None = None
+    """Where only the buyer checks results: the seller that is expected to win. `why` says why."""
+
+
+class RatingOrder(Answer, frozen=True, forbid_unknown_fields=True):
+    """A buyer's verdict on one `result`: the id of a call, of a task, or of one input of a pack."""
+
+    result: Annotated[str, msgspec.Meta(pattern=r"^(call-)?[0-9a-fA-F]{4,64}(\.[0-9]{1,6})?$")]
+    right: bool
+
+
+class Rated(Answer, frozen=True):
+    """The `seller` whose record for the `capability` has got a rating, and that record's counts.
+
+    `published` says whether other buyers hear of the rating.
+    """
+
+    result: str
+    seller: str
+    capability: str
+    right: int
+    wrong: int
+    published: bool

@@ -10,55 +10,40 @@ second copy, which stands for it if the copy finishes first. "Problems:" lists t
 
 from collections.abc import Sequence
 from contextlib import suppress
-from functools import partial
 
 import trio
+from msgspec.structs import replace
 
-from crdt import facts
 from crdt.tasks import TaskRow
 from identity.keys import compute_peer_id
 from node.audit.proven import ProvenItem
-from node.features.tasks.files.service import replicate_files
 from node.features.tasks.jobs.meanings import CapabilityName
 from node.features.tasks.jobs.service import Jobs
-from node.features.tasks.jobs.store import Job
 from node.features.tasks.tasks.descriptions import describe_task, explain_no_result
 from node.features.tasks.tasks.disputes import DisputedResult, add_votes, read_disputed_result
 from node.features.tasks.tasks.failures import Failures
+from node.features.tasks.tasks.follow_ups import FollowUps
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.items import Items, check_number, split_id
 from node.features.tasks.tasks.logs import read_task_log
-from node.features.tasks.tasks.pacing import (
-    Promise,
-    add_reserves,
-    check_key_fees,
-    promise_credits,
-    take_affordable,
-    take_reservable,
-)
+from node.features.tasks.tasks.ratings import note_answer, rate_task
 from node.features.tasks.tasks.run_times import RunTimes
-from node.features.tasks.tasks.schemas import Dispute, PackSize, Rejections, TaskLog
-from node.features.tasks.tasks.specs import choose_for, list_budget_notes, list_notes, make_specs
+from node.features.tasks.tasks.schemas import Dispute, PackSize, Rated, Rejections, TaskLog
+from node.features.tasks.tasks.specs import choose_for
+from node.features.tasks.tasks.submitter import TaskSubmitter
 from node.features.tasks.tasks.unread import UnreadResults, fetch_output
-from node.features.tasks.tasks.versions import list_capability_names, pin_versions
 from node.features.tasks.tasks.waits import Waits
 from node.grants.makers import check_agent_reaches, check_tasks
 from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
 from node.problem import Problem, ambiguous
-from node.replication.receipts import NotHeld
 from node.schemas import service
 from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
-from node.services import once
 from node.services.orders import order
-from protocols.agents.keys import compute_key_fees
-from protocols.economy.model import Task, compute_task_id
-from protocols.economy.operations.operation import (
-    OpenTasks,
-    TaskSpec,
-)
+from node.services.ranking.book import RatingBook
+from protocols.economy.model import Task
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
 
 _ITEMS_PER_CHECKPOINT = 256
@@ -81,8 +66,8 @@ class TaskService:
             place.chain, place.node.logs.directory, self._failures.get_cached_explanation
         )
         self._items = Items(place, self._fetch_output)
-        self._promises: list[Promise] = []
-        """The credits set aside for submissions that are still in progress."""
+        self._ratings = place.services[RatingBook]
+        self._follow_ups = place.services[FollowUps]
 
     def get_id(self) -> bytes:
         """The committee's id."""
@@ -101,94 +86,7 @@ class TaskService:
         Problems: unknown-capability, capability-changed, not-found (a blob), too-few-verifiers,
         too-dear, insufficient-credits, must-wait; then no task was opened.
         """
-        await once.discard_unexecuted_attempt(self._place)
-        async with self._jobs.admit(wanted.run or None) as job:
-            return await self._submit(
-                wanted, job, names or list_capability_names(self._place.id, wanted)
-            )
-
-    async def _submit(
-        self, batch: service.TaskBatch, job: Job | None, names: Sequence[CapabilityName]
-    ) -> service.TasksSubmitted:
-        if job is not None:
-            batch = pin_versions(self._place, job, batch, names)
-        notes = list_notes(self._place, batch)
-        specs = await make_specs(self._place, batch)
-        if batch.reserve_max is not None:
-            specs = take_reservable(self._place, specs, batch, batch.reserve_max)
-        if not once.is_repeated():
-            if job is not None:
-                ids = (spec.capability for spec in specs)
-                self._jobs.check_meanings(job, zip(names, ids, strict=False))
-            if job is not None and job.unspent_credits is not None:
-                specs = take_reservable(
-                    self._place, specs, batch, job.unspent_credits, job.reserved_credits
-                )
-            if batch.paced and not batch.options.pool:
-                specs = take_affordable(self._place, specs, self._promises)
-            else:
-                check_key_fees(self._place, specs, batch.options.pool, self._promises)
-            limits = [] if batch.reserve_max is None else [batch.reserve_max]
-            if job and job.unspent_credits is not None:
-                half_of_unspent_budget = job.unspent_credits // 2
-                limits.append(half_of_unspent_budget - job.reserved_credits)
-            specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
-        with promise_credits(self._place, specs, self._promises):
-            notes += list_budget_notes(batch, specs)
-            return await self._open_tasks(specs, batch, notes, job, names)
-
-    async def _open_tasks(
-        self,
-        specs: Sequence[TaskSpec],
-        batch: service.TaskBatch,
-        notes: tuple[str, ...],
-        job: Job | None,
-        names: Sequence[CapabilityName] = (),
-    ) -> service.TasksSubmitted:
-        node = self._node
-        place = self._place
-        others = [key for key in place.committee.members if key != node.key.public]
-        await replicate_files(place, specs)
-        try:
-            receipts = await place.receipts.gather(
-                {spec.input: spec.input_bytes for spec in specs}, others
-            )
-        except NotHeld as error:
-            raise Problem(
-                "inputs-not-held",
-                str(error),
-                remedy="see `econode peers`: are enough members connected?",
-                status=503,
-            ) from None
-        body = OpenTasks(tuple(specs), tuple(receipts), batch.options.pool)
-        marks = [task.marks or b"" for task in batch.tasks]
-        record_in_job = (
-            partial(self._jobs.settling.record, job, place, marks, names=names) if job else None
-        )
-        is_repeated = once.is_repeated()
-        ordered = await order(place, body, is_last=True, keep=record_in_job)
-        if job and is_repeated:
-            await self._jobs.settling.record_once(job, place, marks, ordered, names)
-        nonce = ordered.request.operation.nonce
-        ids = [
-            compute_task_id(node.network, place.id, node.key.public, nonce, i).hex()
-            for i in range(len(batch.tasks))
-        ]
-        by_id = {
-            fact.task.hex(): fact for fact in ordered.facts if isinstance(fact, facts.TaskOpened)
-        }
-        opened = [by_id[task] for task in ids if task in by_id]
-        state = place.chain.state
-        fees = state.parameters.operation_fee
-        if not state.books.rules.escrowed_key_fees:
-            fees += sum(compute_key_fees(state, fact.terms) for fact in opened)
-        return service.TasksSubmitted(
-            tasks=tuple(fact.task.hex() for fact in opened),
-            reserved=tuple(sum(move.amount for move in fact.moves) for fact in opened),
-            fees=fees,
-            position=ordered.position,
-            notes=notes,
-        )
+        return await self._place.services[TaskSubmitter].submit(wanted, names)
 
     async def tasks(
         self, state: TaskState | None, limit: int, cursor: str | None
@@ -211,9 +109,19 @@ class TaskService:
         await self._waits.load_former_names(self._place, [row])
         await self._failures.explain(row)
         task = await add_votes(self._place, row, describe_task(row, self._waits))
+        task = replace(task, why=(await self._explain_award(row))[0])
         if number is None:
             return task
         return await self._items.describe(row, task, number)
+
+    async def explain_award(self, prefix: str) -> tuple[str, str]:
+        """Why the task's seller has got it, and a warning if that seller is known to be bad."""
+        return await self._explain_award(await self._find_task(prefix))
+
+    async def _explain_award(self, row: TaskRow) -> tuple[str, str]:
+        if row.winner is None or (purchase := await self._ratings.find(row.task.hex())) is None:
+            return "", ""
+        return purchase.explain(row.winner), purchase.warning
 
     async def read_cost(self, prefix: str) -> int | None:
         """The credits that an ended task cost its buyer; for an item, the cost of its whole
@@ -308,7 +216,11 @@ class TaskService:
         if row.output is None:
             raise explain_no_result(await self.task(row.task.hex()))
         reasons = await self._items.list_rejections(row)
-        return Rejections(reasons={str(number): reason for number, reason in reasons.items()})
+        purchase = await self._ratings.find(row.task.hex())
+        return Rejections(
+            reasons={str(number): reason for number, reason in reasons.items()},
+            doubtful=purchase is not None and purchase.has_rivals,
+        )
 
     def choose_pack_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
         """The number of inputs for a job's next pack; see `RunTimes.choose_size`."""
@@ -379,24 +291,39 @@ class TaskService:
         await check_tasks(self._place, [task.id])
         return row, task
 
-    async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
-        """Accept a delivered result at `paid_ppm` of its price, and return the task. Raises
-        Problem."""
+    async def answer_task(
+        self, prefix: str, paid_ppm: int, judged: int | None = None
+    ) -> service.Task:
+        """Accept a delivered result at `paid_ppm` of its price, and return the task. `judged` is
+        as in `TaskAnswer`. Raises Problem."""
         row, task = await self._find_own_task(prefix)
         if paid_ppm and row.items > 1 and row.output and task.executor in task.works:
             await self._items.check_delivery(row, task.works[task.executor].pack)
+        if task.stage == "acceptance":
+            await note_answer(self._place, row, self._waits, paid_ppm, judged)
         await order(self._place, AcceptWork(row.task, row.round, paid_ppm))
         return await self.task(row.task.hex())
+
+    async def rate_task(self, prefix: str, is_right: bool) -> Rated:
+        """Rate the result of a task, or of one input of a pack. Raises Problem."""
+        row, number = await self._find_item(prefix)
+        await self._waits.load_former_names(self._place, [row])
+        task = await self.task(prefix)
+        if await self._get_output(row, number) is None:
+            raise explain_no_result(task)
+        return await rate_task(self._place, row, task, is_right=is_right)
 
     async def cancel_task(self, prefix: str) -> service.Task:
         """Cancel a task, and return it. Raises Problem."""
         row, _ = await self._find_own_task(prefix)
         self._jobs.note_fee(self._place, row.task)
+        self._follow_ups.note_cancelled(row.task)
         await order(self._place, CancelTask(row.task))
         return await self.task(row.task.hex())
 
     async def _find_task(self, prefix: str) -> TaskRow:
-        """Find a task's row, or that of its second copy if the copy won.
+        """Find a task's row, or that of the task that has taken its place: a second copy that has
+        won, or the order at another seller.
 
         The row is at least as new as the position that `status` reports. So a client that reads the
         status, then the task, and then follows the log from that position, misses nothing.
@@ -417,4 +344,6 @@ class TaskService:
             copy := self._place.services[Hurrier].won.get(rows[0].task)
         ):
             return await self._find_task(copy.hex())
+        if successor := await self._follow_ups.find_successor(rows[0]):
+            return await self._find_task(successor.hex())
         return rows[0]

@@ -7,8 +7,10 @@ deadline and further terms. Terms that the request omits are chosen from the sel
 refusal costs a fee.
 """
 
-from collections.abc import Sequence
+import dataclasses
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
+from typing import NamedTuple
 
 import msgspec
 
@@ -43,37 +45,51 @@ from protocols.economy.refused import Refused
 from protocols.economy.tasks.packs import is_packable
 from protocols.named_rules import SINCE
 
+RIVALS_MAX = 64
+"""The most further ids of one name and version whose sellers compete for a task."""
+
+
+class Offering(NamedTuple):
+    """The sellers of one capability id that a task could go to, and its terms so far."""
+
+    chosen: Chosen
+    supply: Supply
+    terms: TaskTerms
+
+
+Narrow = Callable[[TaskRequest, list[Offering]], tuple[Offering, TaskBatch]]
+"""Chooses a task's sellers among the competing offerings, and adapts the request to them."""
+
 
 async def make_specs(
-    place: Place, wanted: TaskBatch | FundingRequest, has_budget: bool = False
+    place: Place,
+    wanted: TaskBatch | FundingRequest,
+    has_budget: bool = False,
+    narrow: Narrow | None = None,
 ) -> list[TaskSpec]:
     """Build the task specifications for the committee of `place`, choosing the terms that the
     request omits. A budget stands for a yes to any price: that of the tasks, of their job, or of
-    a caller that `has_budget`.
+    a caller that `has_budget`. Without `narrow`, all sellers of the commonest id may bid.
 
     Raises Problem for an unknown capability or input, too-dear, and those of `check_fit`.
     """
-    agreements = place.services[TaskAgreements]
     if isinstance(wanted, TaskBatch) and wanted.run:
         has_budget |= place.services[Jobs].get_run(wanted.run).record.order.budget is not None
     await place.services[Readers].catch_up()
-    resolved = {}
+    offerings = {}
     for name in dict.fromkeys(task.capability for task in wanted.tasks):
         chosen = choose_for(place, name, wanted.options.get_verification())
-        terms = make_checked_terms(place, chosen, wanted.options)
-        gather = partial(gather_supply, place, chosen.id, chosen.verification, only_to_quote=True)
-        supply = await gather(terms)
-        check_fit(place, chosen.id, terms)
-        if wanted.budget is None and not has_budget:
-            narrower = agreements.exclude_dear(chosen, terms, supply)
-            terms, supply = narrower, supply if narrower is terms else await gather(narrower)
-        agreements.note_order(chosen, supply)
-        resolved[name] = chosen, supply, terms
+        gather = partial(_gather_offering, place, wanted, has_budget)
+        offerings[name] = await gather_rivals(chosen, gather) if narrow else [await gather(chosen)]
     is_paced = isinstance(wanted, TaskBatch) and wanted.paced and not wanted.options.pool
     specs: list[TaskSpec] = []
     for task in wanted.tasks:
         try:
-            specs.append(await _make_spec(place, task, wanted, *resolved[task.capability]))
+            if not place.node.blobs.store.store.has(bytes.fromhex(task.input)):
+                raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
+            rivals = offerings[task.capability]
+            offering, request = narrow(task, rivals) if narrow else (rivals[0], wanted)
+            specs.append(await _make_spec(place, task, request, offering))
         except Problem as problem:
             if not (specs and is_paced and problem.type == "too-dear"):
                 raise
@@ -81,28 +97,57 @@ async def make_specs(
     return truncate_to_file_limit(specs, is_paced)
 
 
+async def gather_rivals(
+    chosen: Chosen, gather: Callable[[Chosen], Awaitable[Offering]]
+) -> list[Offering]:
+    """The offerings of all ids that compete under the chosen name. Raises the first one's Problem
+    if none of them can take the task."""
+    offerings, problems = [], []
+    for id_ in (chosen.id, *chosen.rivals[:RIVALS_MAX]):
+        others = tuple(other for other in (chosen.id, *chosen.rivals) if other != id_)
+        try:
+            offerings.append(await gather(dataclasses.replace(chosen, id=id_, rivals=others)))
+        except Problem as problem:
+            problems.append(problem)
+    if problems and not any(offering.supply.sellers for offering in offerings):
+        raise problems[0]
+    return offerings
+
+
+async def _gather_offering(
+    place: Place, wanted: TaskBatch | FundingRequest, has_budget: bool, chosen: Chosen
+) -> Offering:
+    agreements = place.services[TaskAgreements]
+    terms = make_checked_terms(place, chosen, wanted.options)
+    gather = partial(gather_supply, place, chosen.id, chosen.verification, only_to_quote=True)
+    supply = await gather(terms)
+    check_fit(place, chosen.id, terms)
+    if wanted.budget is None and not has_budget:
+        narrower = agreements.exclude_dear(chosen, terms, supply)
+        terms, supply = narrower, supply if narrower is terms else await gather(narrower)
+    agreements.note_order(chosen, supply)
+    return Offering(chosen, supply, terms)
+
+
+def add_run_time(place: Place, offering: Offering, item_bytes: int, run_us: int) -> TaskTerms:
+    """The offering's terms with the run time that its prices by time need."""
+    chosen, supply, terms = offering
+    terms = place.services[Forecasts].add_run_time(terms, supply, chosen.id, item_bytes, run_us)
+    return meters.add_default_run_time(place.chain.state, supply, terms)
+
+
 async def _make_spec(
-    place: Place,
-    task: TaskRequest,
-    request: TaskBatch | FundingRequest,
-    chosen: Chosen,
-    supply: Supply,
-    terms: TaskTerms,
+    place: Place, task: TaskRequest, request: TaskBatch | FundingRequest, offering: Offering
 ) -> TaskSpec:
+    chosen, supply, terms = offering
     digest = bytes.fromhex(task.input)
-    store = place.node.blobs.store.store
-    if not store.has(digest):
-        raise not_found("blob", task.input, "upload the input first (PUT /v1/blobs)")
-    size = store.size(digest)
+    size = place.node.blobs.store.store.size(digest)
     if await is_sealed_here(place, digest):
         require_rules(place, SINCE.sealed_inputs, "inputs can be encrypted")
         terms = msgspec.structs.replace(terms, sealed=True)
         _check_verification_terms(terms)
     item_bytes = compute_item_bytes(size, task.items or 1)
-    terms = place.services[Forecasts].add_run_time(
-        terms, supply, chosen.id, item_bytes, task.run_us or 0
-    )
-    terms = meters.add_default_run_time(place.chain.state, supply, terms)
+    terms = add_run_time(place, offering._replace(terms=terms), item_bytes, task.run_us or 0)
     quote_request = RequestedTerms(
         item_bytes, terms, request.budget, request.duration_ms, request.options.mechanism
     )

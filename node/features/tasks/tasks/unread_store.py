@@ -5,18 +5,14 @@ result, since the ledger and the blob store forget both.
 """
 
 import sqlite3
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
-import trio
 from msgspec.msgpack import decode, encode
 
 from crdt.tasks import TaskRow
 from node.ledger.rows import compute_id_range
-from node.machine.database import open_private
-from node.machine.disk_words import explain
-from node.problem import Problem
+from node.machine.database import LazyDatabase
 
 FILE = "unread-results.sqlite3"
 VERSION = 1
@@ -37,13 +33,11 @@ _TABLES = (
 _WHERE_KEY = "WHERE committee = ? AND task = ?"
 
 
-class UnreadStore:
-    """The file is created by the first write. Async methods raise Problem."""
+class UnreadStore(LazyDatabase):
+    """The stored tasks and results. Async methods raise Problem."""
 
     def __init__(self, path: Path) -> None:
-        self.path = path
-        self._db: sqlite3.Connection | None = None
-        self._limiter = trio.CapacityLimiter(1)
+        super().__init__(path, _TABLES, VERSION, "the unread results of tasks")
 
     async def list_unread(self) -> list[tuple[TaskKey, bytes, bool]]:
         """Each unread task, with the id of its job and whether its result is here."""
@@ -100,36 +94,3 @@ class UnreadStore:
             f"SELECT (page_count - freelist_count) * page_size FROM {pragmas}"
         )
         return rows[0][0] if rows else 0
-
-    async def close(self) -> None:
-        async with self._limiter:
-            if self._db is not None:
-                self._db.close()
-                self._db = None
-
-    async def _select(self, query: str, *values: object) -> list[Any]:
-        if not self.path.exists():
-            return []
-        return await self._run(lambda db: db.execute(query, values).fetchall())
-
-    async def _run[T](self, work: Callable[[sqlite3.Connection], T]) -> T:
-        """Run `work` in a thread, as one transaction."""
-
-        def run() -> T:
-            if self._db is None:
-                self._db = open_private(self.path, _TABLES, VERSION, "newer-file")
-            with self._db:
-                self._db.execute("BEGIN")
-                return work(self._db)
-
-        try:
-            return await trio.to_thread.run_sync(run, limiter=self._limiter)
-        except (OSError, sqlite3.Error) as error:
-            reason, remedy = explain(error, self.path)
-            raise Problem(
-                "system",
-                f"the unread results of tasks cannot be kept: {reason}",
-                where=str(self.path),
-                remedy=remedy or "restore a backup, or move the file away; then restart the node",
-                status=503,
-            ) from None

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
-from node.features.tasks.jobs.meanings import CapabilityLookup, CapabilityName
+from node.features.tasks.jobs.meanings import CapabilityLookup, CapabilityName, ResolvedName
 from node.features.tasks.jobs.store import Job
+from node.features.tasks.tasks.capability_names import Chosen
 from node.features.tasks.tasks.specs import choose_for
 from node.place import NodeContext, Place
 from node.problem import Problem
@@ -36,16 +37,13 @@ def pin_versions(
         for capability_name, task in zip(names, batch.tasks, strict=True)
     }
     for capability_name, capability in requested.items():
-        earlier = job.record.meanings.get(capability_name.key)
+        if (earlier := job.record.meanings.get(capability_name.key)) is None:
+            continue
+        present = _resolve(place, replace(capability_name, name=capability))
         has_changed = (
-            earlier is not None
-            and _resolve(place, replace(capability_name, name=capability)) != earlier.id
+            not present or find_meaning(capability_name, present, earlier).id != earlier.id
         )
-        if (
-            earlier
-            and has_changed
-            and _resolve(place, replace(capability_name, name=earlier.id.hex()))
-        ):
+        if has_changed and _resolve(place, replace(capability_name, name=earlier.id.hex())):
             pinned[capability_name] = earlier.id.hex()
     pairs = zip(names, batch.tasks, strict=True)
     tasks = (
@@ -55,18 +53,32 @@ def pin_versions(
     return replace(batch, tasks=tuple(tasks)) if pinned else batch
 
 
+def find_meaning(
+    named: CapabilityName, chosen: Chosen, earlier: ResolvedName | None
+) -> ResolvedName:
+    """The meaning of a name that resolves to `chosen` now. Competing offers of one version keep
+    the id of the `earlier` meaning, whichever of them come and go."""
+    group = chosen.group if chosen.rivals else ""
+    if earlier is not None and earlier.group and earlier.group == chosen.group:
+        return earlier
+    if earlier is not None and earlier.id in (chosen.id, *chosen.rivals):
+        return replace(earlier, group=earlier.group or group)
+    return ResolvedName(named, chosen.id, group)
+
+
 def make_lookup(node: NodeContext) -> CapabilityLookup:
-    async def find(capability_name: CapabilityName) -> bytes | None:
-        if (place := node.places.get(capability_name.committee)) is None:
-            return None
+    async def renew(earlier: ResolvedName) -> ResolvedName:
+        if (place := node.places.get(earlier.named.committee)) is None:
+            return earlier
         await place.refresh_market()
-        return _resolve(place, capability_name)
+        chosen = _resolve(place, earlier.named)
+        return earlier if chosen is None else find_meaning(earlier.named, chosen, earlier)
 
-    return CapabilityLookup(find)
+    return CapabilityLookup(renew)
 
 
-def _resolve(place: Place, capability_name: CapabilityName) -> bytes | None:
+def _resolve(place: Place, capability_name: CapabilityName) -> Chosen | None:
     try:
-        return choose_for(place, capability_name.name, capability_name.verification).id
+        return choose_for(place, capability_name.name, capability_name.verification)
     except Problem:  # nobody offers it
         return None

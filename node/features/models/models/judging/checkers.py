@@ -6,12 +6,12 @@ from statistics import median_high
 
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
-from node.features.calls.calls.roles import InviterBook
 from node.features.models.models.fit import Source
 from node.features.models.models.judging.check import Checker
 from node.features.models.models.judging.record_book import ModelRecords
 from node.features.models.models.shelf import Shelf
 from node.place import NodeContext
+from node.services.inviter_book import InviterBook
 from protocols.calls.routing import SPREAD_FACTOR
 
 _SELLERS_PRICE_FACTOR = 10

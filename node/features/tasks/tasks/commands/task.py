@@ -38,6 +38,7 @@ from node.features.tasks.tasks.commands.inputs import (
     find_files,
 )
 from node.features.tasks.tasks.commands.logs import logs
+from node.features.tasks.tasks.commands.rating import RetriesOption, WrongCostOption, rate
 from node.features.tasks.tasks.commands.verdicts import (
     PPM,
     AnswerOption,
@@ -144,6 +145,8 @@ def submit(
     job_budget: Annotated[
         int | None, typer.Option(min=0, metavar="CREDITS", help="The most for all tasks together.")
     ] = None,
+    retries: RetriesOption = 0,
+    wrong_cost: WrongCostOption = None,
 ) -> None:
     """Submit one task per input file, or a graph: a job of dependent tasks.
 
@@ -183,6 +186,8 @@ def submit(
         **pay,
         checks=checks,
         tolerance=tolerance,
+        retries=retries,
+        wrong_cost=wrong_cost,
         **parse_placement(needs, avoid),
     )
     terms = Terms(capability, budget, parse_deadline(deadline), options, funded_by, sealed)
@@ -346,5 +351,5 @@ def result(
     show_bytes({"id": record.id, "output": record.output}, data, output, json)
 
 
-for command in (logs, accept, reject, cancel):
+for command in (logs, accept, reject, rate, cancel):
     app.command(command.__name__)(command)

@@ -332,8 +332,8 @@ def accept(
 ) -> None:
     """Accept a delivered result, and pay for it.
 
-    Any part that you withhold is burned: nobody gets it. If you do not answer in time, the full
-    price is paid.
+    That rates it as right, if you pay more than half. Any part that you withhold is burned: nobody
+    gets it. If you do not answer in time, the full price is paid, and nothing is rated.
 
     \b
     Example:
@@ -349,6 +349,8 @@ def reject(
     json: JsonOption = False,
 ) -> None:
     """Reject a task's result; the credits for its price are destroyed, not paid or refunded.
+
+    That rates it as wrong, which counts against its seller in your next orders.
 
     \b
     Example:
