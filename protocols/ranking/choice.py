@@ -30,8 +30,12 @@ KNOWN_RATINGS = 8
 _EQUAL_PPM = 20_000
 """Two shares of right answers are equal if they differ by this much, beyond their errors."""
 _FAULTY_PPM = 900_000
+"""Reports and other keys count against a seller only below this share of right answers."""
+_GUESSING_PPM = 550_000
+_UNDECIDED_RATINGS = 12
 _SAMPLE_ONE_IN_MAX = 16
 _AHEAD_PART = 8
+"""A seller may have one input on trust for so many right answers."""
 
 Reason = Literal["only", "cheapest", "trial", "record", "free"]
 
@@ -175,23 +179,16 @@ class Ranking:
             heard_ppm = faults.generous_ppm
             return Estimate(seller, price, own, faults, heard_ppm, heard_ppm, False)
         excess = record.unrated + demand.items - self._count_unrated_max(record, demand)
-        likely_ppm = own.mean_ppm - own.error_ppm
-        if not own.total:
-            # Orders that wait for their ratings are spread over the unknown sellers.
-            waiting = max(0, excess) if demand.will_judge else 0
-            likely_ppm = min(PPM // 2, faults.generous_ppm) * 8 // (8 + waiting)
+        likely_ppm = _estimate_share_ppm(own, faults, max(0, excess) if demand.will_judge else 0)
         if record.was_last_wrong or (is_seen and not own.total):
-            doubts = own.wrong + faults.wrong
-        else:
-            doubts = 1 if faults.wrong and not own.total else 0
-        if doubts:
-            doubts += record.unrated
-        elif excess > 0:
-            # A rating is certain to follow, so the next trial need not wait long.
+            doubts = _count_disappointments(own) + faults.wrong + record.unrated
+        elif faults.wrong and not own.total:  # a mere report is soon put to the test
+            doubts = 1 + record.unrated
+        else:  # where a rating is certain to follow, the next trial need not wait long
             doubts = min(excess, 2) if demand.will_judge else excess
-        pause = PAUSES[min(doubts, len(PAUSES)) - 1] if doubts else 0
-        is_due = self._count_orders() - chosen_at >= pause
-        is_trusted = not doubts or (is_due and demand.items <= TRIAL_INPUTS)
+        is_trusted = doubts <= 0
+        if not is_trusted and demand.items <= TRIAL_INPUTS:
+            is_trusted = self._count_orders() - chosen_at >= PAUSES[min(doubts, len(PAUSES)) - 1]
         right_ppm = PPM if is_trusted else likely_ppm
         if not (is_trusted or own.total or excess > 0):  # its faults are all that is known
             is_trusted, right_ppm = True, faults.generous_ppm
@@ -226,6 +223,20 @@ class Ranking:
         reports = (hearsay.weigh(key, rivals, can_test=can_test) for key in keys)
         heard = add_counts(each for each in reports if each.generous_ppm < _FAULTY_PPM)
         return heard, False, records[seller].chosen_at if seller in records else 0
+
+
+def _estimate_share_ppm(own: Counts, faults: Counts, waiting: int) -> int:
+    """The share of right answers of a seller that is not on trust."""
+    if not own.total:  # the orders that are `waiting` for ratings spread over the unknown sellers
+        return min(PPM // 2, faults.generous_ppm) * KNOWN_RATINGS // (KNOWN_RATINGS + waiting)
+    # A guesser is as cheap as the best seller if it is free, so a little luck must not help it.
+    return own.mean_ppm if own.mean_ppm > _GUESSING_PPM else own.mean_ppm - own.error_ppm
+
+
+def _count_disappointments(own: Counts) -> int:
+    """The wrong answers that lengthen a seller's pause. A short, mixed record may be bad luck."""
+    is_undecided = own.right >= own.wrong and own.total < _UNDECIDED_RATINGS
+    return min(own.wrong, 2) if is_undecided else own.wrong
 
 
 def _count_allowance(record: TrackRecord) -> int:
