@@ -9,7 +9,7 @@ from tests.system.network import econode
 from tests.variations import keep_in_ci
 
 JOB_S_MAX = 1_200
-IN_CI = "pair", "chat", "overnight", "study", "lab", "paper", "club"
+IN_CI = "pair", "chat", "overnight", "study", "lab", "paper", "club", "market"
 
 
 @pytest.mark.timeout(JOB_S_MAX + 60)

@@ -22,6 +22,7 @@ NAMES = (
     "lab",
     "paper",
     "inputs",
+    "market",
 )
 
 
@@ -53,6 +54,7 @@ def jobs(
     """
     from devnet.bench.jobs import batch, chat, club, crowd, functions, media, overnight, pair, study
     from devnet.bench.jobs.many_inputs import run_inputs
+    from devnet.bench.jobs.market import run_market
     from devnet.bench.jobs.paper import run_paper
     from devnet.bench.jobs.result import JobsReport, render
     from devnet.bench.jobs.shared_machines import run_lab
@@ -64,7 +66,7 @@ def jobs(
     runs |= {"data": functions.run_data, "search": functions.run_search, "media": media.run_media}
     runs |= {"chat": chat.run_chat, "pair": pair.run_pair, "club": club.run_club}
     runs |= {"overnight": overnight.run_overnight, "study": study.run_study, "lab": run_lab}
-    runs |= {"paper": run_paper, "inputs": run_inputs}
+    runs |= {"paper": run_paper, "inputs": run_inputs, "market": run_market}
     recorder = Recorder("jobs", {})
     chosen = [name] if name else list(NAMES)
     skipped = []

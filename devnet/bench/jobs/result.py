@@ -9,9 +9,10 @@ from node.commands.common import render_pairs, render_table
 class Part(msgspec.Struct, frozen=True, kw_only=True):
     """The outcome of one part of a scenario.
 
-    `least_s` is the ideal time, given the runs and the sellers. `rejected` counts bad inputs that
-    failed with the right reason, and `failed` every other task without its right result. `cost` is
-    the fall in the buyer's credits. `faults` describes each requirement that was not met.
+    `least_s` is the ideal time, given the runs and the sellers, or 0 if the part has none.
+    `rejected` counts bad inputs that failed with the right reason, and `failed` every other task
+    without its right result. `cost` is the fall in the buyer's credits. `figures` are the
+    scenario's own measures, by name. `faults` describes each requirement that was not met.
     """
 
     job: str
@@ -24,6 +25,7 @@ class Part(msgspec.Struct, frozen=True, kw_only=True):
     rejected: int = 0
     failed: int
     burned: int
+    figures: dict[str, bool | float] = {}
     faults: tuple[str, ...] = ()
 
     def retime(self, name: str, seconds: float) -> Part:
@@ -52,8 +54,8 @@ def render(report: JobsReport) -> list[str]:
             f"{part.job} {part.name}",
             part.tasks,
             f"{part.seconds:.1f}",
-            f"{part.least_s:.1f}",
-            f"{part.seconds / part.least_s:.2f}",
+            f"{part.least_s:.1f}" if part.least_s else "-",
+            f"{part.seconds / part.least_s:.2f}" if part.least_s else "-",
             part.cost,
             part.price_max,
             part.rejected,
@@ -62,6 +64,15 @@ def render(report: JobsReport) -> list[str]:
         )
         for part in report.parts
     ]
-    notes = [f"SKIPPED: {job}" for job in report.skipped]
+    notes = [_render_figures(part) for part in report.parts if part.figures]
+    notes += [f"SKIPPED: {job}" for job in report.skipped]
     notes += [f"FAILED: {fault}" for fault in report.list_faults()]
     return [*render_table(head, rows), "", *render_pairs(describe_machine(report.machine)), *notes]
+
+
+def _render_figures(part: Part) -> str:
+    def render_value(value: float) -> str:
+        return ("yes" if value else "no") if isinstance(value, bool) else f"{value:.4g}"
+
+    figures = (f"{name.replace('_', ' ')} {render_value(x)}" for name, x in part.figures.items())
+    return f"{part.job} {part.name}: {', '.join(figures)}"
