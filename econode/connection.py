@@ -1,6 +1,7 @@
 """The object that `econode.connect` returns, for both blocking and async programs."""
 
 import hashlib
+import logging
 import os
 from collections.abc import Generator
 from copy import copy
@@ -12,7 +13,7 @@ from econode.async_node import AsyncNode
 from econode.client.address import make_place
 from econode.client.authorities import make_context
 from econode.client.caller import Caller
-from econode.client.transport import Blocking, Transport, Waiting, finish
+from econode.client.transport import Blocking, Waiting, finish
 from econode.node import Node
 
 
@@ -110,8 +111,9 @@ class Connection(Node):
         is_plain = (self._place.url or "http://").lower().startswith("http://")
         return False if is_plain else make_context(self._ca_file)
 
-    async def _open(self, transport: Transport) -> Caller:
+    async def _open(self, transport: Blocking | Waiting) -> Caller:
         caller = Caller(self._place.find, transport, self._committee)
+        caller.report_outages(_warn, Blocking(transport.verify))
         try:
             await caller.open()
         except BaseException:  # also close the connection if the caller is cancelled
@@ -126,6 +128,10 @@ class _WithBlockNode(Node):
     def __init__(self, caller: Caller, connection: Connection) -> None:
         super().__init__(caller)
         self._connection = connection
+
+
+def _warn(text: str) -> None:
+    logging.getLogger("econode").warning("%s", text)
 
 
 def connect_anew(node: Node | None) -> Connection:

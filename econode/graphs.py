@@ -245,8 +245,9 @@ async def put_files(caller: Caller, named: Iterable[Named]) -> dict[str, list[di
 async def wait(caller: Caller, graph: str) -> GraphResult:
     """Wait for a graph of tasks to end, and return its results. Raises GraphFailed if it has
     none."""
-    while (status := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
-        await caller.sleep(LOOK_S)
+    with caller.awaiting():
+        while (status := await caller.ask_json("GET", f"/v1/graphs/{graph}"))["state"] not in ENDED:
+            await caller.sleep(LOOK_S)
     if status["state"] != "done":
         raise GraphFailed(status["id"], status["reason"] or f"the graph ended as {status['state']}")
     intermediate_steps = {source for step in status["steps"] for source in step["sources"]}

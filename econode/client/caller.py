@@ -2,19 +2,21 @@
 
 A request that changes something carries the same idempotency key in every retry, so a lost response
 never causes a double payment. While the node restarts, requests wait for it and find its new port.
+While the committee is unreachable, the user can be told so (`report_outages`).
 """
 
 import json
 import time
 import uuid
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from contextlib import aclosing
+from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
+from contextlib import aclosing, contextmanager, suppress
 from copy import copy
 from functools import partial
 from typing import Any
 
 from econode.client.address import Address
 from econode.client.call_socket import make_handshake
+from econode.client.committee_watch import UNREACHABLE_CODES, CommitteeWatch, Outage, Wait
 from econode.client.transport import (
     CONNECT_S_MAX,
     Answer,
@@ -24,9 +26,11 @@ from econode.client.transport import (
     Transport,
     Upgraded,
     Upload,
+    finish,
     tell_late,
 )
 from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
+from econode.text.peer_names import shorten_peer_ids
 
 PATIENCE_S = 60.0
 """Seconds for which a request is retried while the node is down, busy or still processing it."""
@@ -35,6 +39,8 @@ REPEAT_S = 0.2
 TOO_MANY_STREAMS = "too-many-streams"
 """The type of the refusal when the API token has too many open event streams."""
 _MUTATING_METHODS = frozenset({"POST", "PUT", "DELETE"})
+_LOG_FEEDS = frozenset({"/v1/events", "/v1/task-events"})
+"""The routes that wait for new entries of a committee's log."""
 _EARLY_REFUSAL_STATUSES = frozenset({401, 403, 421})
 """Statuses with which the node may refuse a request before it reads the idempotency key. If a retry
 gets one, it remains unknown whether an earlier attempt took effect."""
@@ -65,6 +71,37 @@ class Caller:
         self.allows_any_committee = committee is None
         self._retry_timeout_s = PATIENCE_S if patience_s is None else patience_s
         self._address: Address | None = None
+        self._watch: CommitteeWatch | None = None
+
+    def report_outages(self, tell: Callable[[str], None], transport: Blocking) -> None:
+        """Call `tell`, from another thread, when a request waits for an unreachable committee.
+
+        That thread asks the node through `transport`. A POST then waits as long as the outage.
+        """
+        asker = Caller(self._find_address, transport, None, patience_s=0)
+        self._watch = CommitteeWatch(partial(_find_outage, asker), tell)
+
+    def ignore_outages(self) -> None:
+        """Undo `report_outages`, for a user of this client that reports them in its own way."""
+        self._watch = None
+
+    @contextmanager
+    def awaiting(self, key: str | None = None, *, is_watched: bool = True) -> Iterator[Wait]:
+        """Report an outage that delays the block, which waits for the request with the idempotency
+        `key`, or without one for the committee's log to go on."""
+        wait = Wait(self.committee, key)
+        if self._watch is None or not is_watched:
+            yield wait
+        else:
+            with self._watch.cover(wait):
+                yield wait
+
+    async def name_peers_in(self, text: str) -> str:
+        """Replace each PeerId in `text` by the name that `econode status` shows for it."""
+        with suppress(Error):  # a token may lack the right to read names; the PeerId serves too
+            names = await self.ask_json("GET", "/v1/names")
+            return shorten_peer_ids(text, names["chosen"], names["heard"])
+        return text
 
     def at(self, committee: str) -> "Caller":
         """Return a copy of this client that addresses its requests to another committee (a group of
@@ -116,24 +153,29 @@ class Caller:
 
         Raises Refused, NotRunning or NoAnswer.
         """
-        headers = {}
-        if method in _MUTATING_METHODS:
-            headers["idempotency-key"] = key or uuid.uuid4().hex
+        key = (key or uuid.uuid4().hex) if method in _MUTATING_METHODS else None
+        headers = {} if key is None else {"idempotency-key": key}
+        # A program's clean-up, such as releasing a lock, must not hang for a whole outage, nor
+        # a request with a timeout of its own.
+        outlasts_outage = method == "POST" and answer_s is None and not path.endswith("/cancel")
         started_at = time.monotonic()
         lost_response: NoAnswer | None = None
-        while True:
-            try:
-                request = await self._build_request(
-                    method, path, params, headers, content, answer_s
-                )
-                answer = await self._transport.ask(request)
-                if answer.status < 400:
-                    return answer
-                raise _convert_error_response(request, answer)
-            except (NotRunning, NoAnswer, Refused) as failure:
-                if isinstance(failure, NoAnswer):
-                    lost_response = failure
-                await self._wait_before_retry(failure, started_at, lost_response)
+        addressed = self._address_to(params)
+        with addressed.awaiting(key, is_watched=bool(key) or path in _LOG_FEEDS) as wait:
+            while True:
+                try:
+                    request = await self._build_request(
+                        method, path, params, headers, content, answer_s
+                    )
+                    answer = await self._transport.ask(request)
+                    if answer.status < 400:
+                        return answer
+                    raise _convert_error_response(request, answer)
+                except (NotRunning, NoAnswer, Refused) as failure:
+                    if isinstance(failure, NoAnswer):
+                        lost_response = failure
+                    outage_s = wait.confirmed_s if outlasts_outage else None
+                    await self._wait_before_retry(failure, started_at, lost_response, outage_s)
 
     async def post_once(self, path: str, body: Any, answer_s: float) -> Answer:
         """Send a request that each repeat would pay for anew. Its response may be an error's.
@@ -229,9 +271,12 @@ class Caller:
             try:
                 request = await self._build_request("GET", path, params, headers, b"")
                 events = read_events(self._transport.stream(request), heartbeats=heartbeats)
-                async with aclosing(events):
-                    async for event in events:
-                        yield event
+                is_log = path in _LOG_FEEDS and (params.get("topic") not in ("peers", ("peers",)))
+                with self._address_to(params).awaiting(is_watched=is_log) as wait:
+                    async with aclosing(events):
+                        async for event in events:
+                            wait.note_progress()
+                            yield event
                 break
             except NoAnswer:
                 break
@@ -244,12 +289,23 @@ class Caller:
         self._address = None  # look it up again, to notice a hung or stopped node
         await self._transport.sleep(REPEAT_S)
 
+    def _address_to(self, params: Mapping[str, Any] | None) -> "Caller":
+        """The client for the committee that a request's query names."""
+        committee = (params or {}).get("committee") or self.committee
+        return self if committee == self.committee else self.at(committee)
+
     async def _wait_before_retry(
-        self, failure: Error, started_at: float, lost_response: NoAnswer | None = None
+        self,
+        failure: Error,
+        started_at: float,
+        lost_response: NoAnswer | None = None,
+        outage_s: float | None = None,
     ) -> None:
         """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
 
         If an earlier attempt may have taken effect, raises its error, `lost_response`, instead.
+        `outage_s` is the last time at which the request waited for an unreachable committee; the
+        time for retries then counts from there.
         """
         match failure:
             case Refused(status=429) | NoAnswer(is_late=True):
@@ -259,11 +315,13 @@ class Caller:
                     status in _EARLY_REFUSAL_STATUSES or failure.type == "unexpected-answer"
                 )
                 raise lost_response if lost_response and is_early_refusal else failure
+            case Refused() if outage_s is not None:
+                timeout_s = PATIENCE_S
             case _:
                 timeout_s = self._retry_timeout_s
         if isinstance(failure, NotRunning):
             self._address = None
-        if time.monotonic() - started_at > timeout_s:
+        if time.monotonic() - (outage_s or started_at) > timeout_s:
             raise lost_response or failure
         await self._transport.sleep(REPEAT_S)
 
@@ -303,6 +361,25 @@ class Caller:
             )
             raise NotRunning("not-running", detail, address.url, "start your node: econode up")
         return address
+
+
+def _find_outage(asker: Caller, committee: str, keys: Sequence[str]) -> Outage | None:
+    """The committee's outage for which one of these requests waits; without `keys`, any outage.
+
+    It is None too if the node does not say, as to a token without the right to read. The request
+    itself reports a node that is down.
+    """
+    try:
+        params = {"committee": committee, "waiting": list(keys) or None}
+        status = finish(asker.ask_json("GET", "/v1/status", params))
+        trading = status.get("trading")
+        if not trading or trading["code"] not in UNREACHABLE_CODES:
+            return None
+        return Outage(finish(asker.name_peers_in(trading["reason"])), status["position"])
+    except Error:
+        return None
+    finally:
+        finish(asker.close())
 
 
 def _is_proxy_error(refusal: Refused) -> bool:

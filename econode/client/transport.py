@@ -249,6 +249,7 @@ class Waiting:
     def __init__(self, verify: SSLContext | bool) -> None:
         """Create the async HTTP transport. `verify` is the TLS context for HTTPS; for plain HTTP it
         is False, which avoids loading certificates."""
+        self.verify = verify
         self._pools: _Pools[httpx.AsyncClient] = _Pools(_make_async_client, verify)
         self._sockets = _Sockets(partial(_connect_async, self._pools))
 
@@ -304,6 +305,7 @@ class Blocking:
     """The blocking HTTP transport. Its coroutines never suspend, so they need no event loop."""
 
     def __init__(self, verify: SSLContext | bool) -> None:
+        self.verify = verify
         self._pools: _Pools[httpx.Client] = _Pools(_make_client, verify)
         self._sockets = _Sockets(partial(_connect_blocking, self._pools))
 

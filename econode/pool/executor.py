@@ -175,6 +175,7 @@ class Executor(concurrent.futures.Executor):
         with ExitStack() as stack:
             client = stack.enter_context(connect_anew(node))
             caller = client._caller
+            caller.ignore_outages()  # calls go on without the committee, or warn by themselves
             self._market = Market(caller, terms, may_sample=checks != "all")
             listed = self._list_trusted()  # first, since an older node refuses this with a remedy
             self._local_workers, absence = finish(

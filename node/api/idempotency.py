@@ -19,6 +19,7 @@ import msgspec
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from node.consensus.waiters import serve_request
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
 from node.problem import Problem
@@ -98,6 +99,11 @@ class Idempotent:
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         """Handle one request. Raises Problem if its idempotency key cannot be used."""
+        given = _list_given_keys(scope)
+        with serve_request(qualify_key(given[0].decode("latin-1")) if given else None):
+            await self._handle(scope, receive, send)
+
+    async def _handle(self, scope: Scope, receive: Receive, send: Send) -> None:
         key = _read_kept_key(scope)
         if key is None:
             await self._app(scope, receive, send)
@@ -217,8 +223,7 @@ def _read_kept_key(scope: Scope) -> str | None:
 
 def read_key(scope: Scope) -> str | None:
     """The request's idempotency key; None if it has none. Raises Problem if it is malformed."""
-    name = KEY_HEADER.lower().encode()
-    values = [bytes(value) for key, value in scope["headers"] if bytes(key).lower() == name]
+    values = _list_given_keys(scope)
     if not values:
         return None
     matched = _KEY.fullmatch(values[0].decode("latin-1")) if len(values) == 1 else None
@@ -228,8 +233,18 @@ def read_key(scope: Scope) -> str | None:
             f"{KEY_HEADER} must be 1 to {KEY_CHARS_MAX} of A-Z a-z 0-9 . _ : -, given once",
             where=KEY_HEADER,
         )
+    return qualify_key(matched[1])
+
+
+def qualify_key(key: str) -> str:
+    """The node's name for an idempotency key of the running request's token."""
     asker = ASKER.get()  # each token has its own keys; the owner's keys contain no /
-    return matched[1] if asker is None else f"{asker.grant.id}/{matched[1]}"
+    return key if asker is None else f"{asker.grant.id}/{key}"
+
+
+def _list_given_keys(scope: Scope) -> list[bytes]:
+    name = KEY_HEADER.lower().encode()
+    return [bytes(value) for key, value in scope.get("headers", ()) if bytes(key).lower() == name]
 
 
 async def _read_body(receive: Receive) -> bytes | None:

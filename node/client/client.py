@@ -47,7 +47,7 @@ if TYPE_CHECKING:  # only `prove` needs this type
     from econode.formats.subject import Subject
 
 
-def connect(home: Home, tell: Callable[[str], None] = lambda _: None) -> NodeClient:
+def connect(home: Home, tell: Callable[[str], None] | None = None) -> NodeClient:
     """Connect to the node that runs on `home`. Raises Problem `not-running` if none does.
 
     `tell` receives notices for the user, which are not part of the responses.

@@ -43,7 +43,7 @@ class HttpClient:
     Requests about a committee go to `committee`, a name or id; `at` gives a client for another one,
     over the same connection. With `unanswered`, a payment or similar request that got no response
     is not carried out twice when any client of that node repeats it; `tell` then receives a notice
-    for the user.
+    for the user. It gets another when a request waits for an unreachable committee.
     """
 
     _transport_class = Blocking
@@ -55,18 +55,20 @@ class HttpClient:
         committee: str = "main",
         *,
         unanswered: Unanswered | None = None,
-        tell: Callable[[str], None] = lambda _: None,
+        tell: Callable[[str], None] | None = None,
     ) -> None:
         self.info = info
         self._unanswered = unanswered
-        self._notify_user = tell
+        self._notify_user = tell or (lambda _: None)
         self.committee = committee
         address = Address(info.api_url, token, info.peer_id)
         transport = self._transport_class(verify=False)  # `api_url` is http, without certificates
         self._caller = Caller(lambda: address, transport, committee, PATIENCE_S)
+        if tell is not None:
+            self._caller.report_outages(tell, Blocking(verify=False))
 
     @classmethod
-    def connect(cls, home: Home, tell: Callable[[str], None] = lambda _: None) -> Self:
+    def connect(cls, home: Home, tell: Callable[[str], None] | None = None) -> Self:
         """Connect to the node that runs on `home`. Raises Problem `not-running` if none does."""
         home.check_initialised()
         info = home.load_info()

@@ -15,6 +15,7 @@ from crdt.facts import Fact, Rejected
 from identity.errors import EconodeError
 from node.consensus.driver import Driver
 from node.consensus.journal import Journal
+from node.consensus.waiters import await_committee
 from node.machine.beat import await_beat
 from node.schemas.refusals import Rejection
 from protocols.economy.operations.operation import (
@@ -64,7 +65,8 @@ class Ordered:
         Cancelling does not take the operation back.
         """
         if not self._done.is_set():
-            await self._done.wait()
+            with await_committee():
+                await self._done.wait()
         if self._error:
             raise EconodeError(self._error)
         if self.rejected is not None:

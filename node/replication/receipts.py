@@ -13,6 +13,7 @@ from identity import envelope, schema
 from identity.envelope import Context, Statement
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
+from node.consensus.waiters import await_committee
 from node.replication.blobs import Blobs
 from protocols.committee import Committee
 from protocols.economy.operations.operation import RECEIPT_KIND, STATEMENT_EPOCH, StorageReceipt
@@ -95,11 +96,12 @@ class Receipts:
         if is_member and needed == 1:
             return receipts
         others_wanted = needed if is_member else needed + 1  # one is a spare
-        holders = await self._push(blobs, members, others_wanted)
-        async with self._request_lock:  # concurrent calls would share `_answers`
-            return receipts + await self._request_receipts(
-                blobs, holders, members, receipts, with_files_digests
-            )
+        with await_committee():
+            holders = await self._push(blobs, members, others_wanted)
+            async with self._request_lock:  # concurrent calls would share `_answers`
+                return receipts + await self._request_receipts(
+                    blobs, holders, members, receipts, with_files_digests
+                )
 
     async def _request_receipts(
         self,

@@ -18,6 +18,7 @@ import trio
 from crdt.facts import decode_fact
 from node.consensus.account import Ordered, find_rejected
 from node.consensus.payer import find_own
+from node.consensus.waiters import await_committee
 from node.grants import purse
 from node.ledger.operations import find_operation, has_gap
 from node.place import Place
@@ -79,16 +80,18 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
         for save in savers:
             await save(ordered)
 
-    if earlier := await _recall_earlier_attempt(place):
-        return earlier
-    return await purse.submit(place, body, save_all if savers else None)
+    with await_committee():
+        if earlier := await _recall_earlier_attempt(place):
+            return earlier
+        return await purse.submit(place, body, save_all if savers else None)
 
 
 async def pay(place: Place, transfer: Transfer) -> Ordered:
     """`submit` for a transfer, which shares one operation with other waiting transfers."""
-    if earlier := await _recall_earlier_attempt(place):
-        return earlier
-    return await place.payer.pay(transfer, _find_saver(place))
+    with await_committee():
+        if earlier := await _recall_earlier_attempt(place):
+            return earlier
+        return await place.payer.pay(transfer, _find_saver(place))
 
 
 async def _recall_earlier_attempt(place: Place) -> Ordered | None:

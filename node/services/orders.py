@@ -8,6 +8,7 @@ import trio
 
 from crdt.facts import Fact
 from node.consensus.account import Ordered
+from node.consensus.waiters import await_committee
 from node.grants.purse import ASKER, Keep
 from node.place import Place
 from node.problem import Problem
@@ -69,7 +70,7 @@ async def _check_can_sign(place: Place) -> None:
     A node that was restored from a backup does not know its account's next nonce until it has
     caught up. That usually takes moments, so this first waits up to RESTORED_WAIT_SECONDS.
     """
-    with trio.move_on_after(RESTORED_WAIT_SECONDS):
+    with trio.move_on_after(RESTORED_WAIT_SECONDS), await_committee():
         while _must_wait(place, problem := find_refusal(place)):
             await trio.sleep(once.PAUSE_SECONDS)
     if problem is not None:

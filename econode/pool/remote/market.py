@@ -17,6 +17,7 @@ from copy import copy
 from typing import Any, NamedTuple
 
 from econode.client.caller import Caller
+from econode.client.committee_watch import UNREACHABLE_CODES
 from econode.errors import MORE_CREDITS, Error, NoAnswer, NotRunning, Refused
 from econode.jobs.feeder import is_unanswered
 from econode.machine import environments, package_index
@@ -36,13 +37,7 @@ NO_SELLER = "no-seller"
 """The type of the error for sellers that have an offer, but whose machines are off."""
 COMMITTEE_AWAY = "committee-away"
 """The type of the error for a committee that is temporarily not processing operations."""
-_TEMPORARY_CODES = (
-    "members-away",
-    "members-paused",
-    "committee-stalled",
-    "awaits-partners",
-    "catching-up",
-)
+_TEMPORARY_CODES = (*UNREACHABLE_CODES, "catching-up")
 _NO_SELLER_TYPES = ("unknown-capability", "not-offered")
 _NO_OFFER_TYPES = (*_NO_SELLER_TYPES, "not-served", "not-listed")
 _VERSION = re.compile(r"(3\.[0-9]+)-(\w+)-([0-9]+)")

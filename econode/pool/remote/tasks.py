@@ -13,7 +13,6 @@ check it. A banned seller gave a wrong result or withheld its files.
 import threading
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Any, cast
@@ -42,7 +41,6 @@ from econode.pool.scheduling.events import Cause, Returned, TasksRefused, Waitin
 from econode.pool.scheduling.model import Stage
 from econode.pool.scheduling.roster import REFUSED_SECONDS
 from econode.pool.scheduling.scheduler import TaskAdvice
-from econode.text.peer_names import shorten_peer_ids
 
 FIRST_TASKS = 4
 """The number of tasks that are opened before the node has reported the sellers' capacity."""
@@ -235,9 +233,7 @@ class TaskRunner:
             line = explaining.explain_idleness(self._dispatcher.scheduler)
         if not line:
             return
-        with suppress(Error):  # a token may lack the right to read names; the PeerId serves too
-            names = await self._caller.ask_json("GET", "/v1/names")
-            line = shorten_peer_ids(line, names["chosen"], names["heard"])
+        line = await self._caller.name_peers_in(line)
         if self._record.status:
             line += f"; see `econode job show {self._record.status['id'][:8]}`"
         show_line(f"econode: {line}")

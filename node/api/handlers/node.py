@@ -1,15 +1,26 @@
 """HTTP handlers of the local API for the node itself: its status, peer connections, uploaded task
 inputs and committees."""
 
-from fastapi import Request, Response
+from typing import Annotated
 
+import msgspec
+from fastapi import Query, Request, Response
+
+from econode.client.committee_watch import KEYS_MAX
 from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
+from node.api.idempotency import qualify_key
+from node.consensus.waiters import is_waiting
 from node.pages import cut_page
 from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE
+
+_RequestKeys = Annotated[
+    tuple[str, ...],
+    Query(max_length=KEYS_MAX, description="Idempotency keys of requests under way; repeatable."),
+]
 
 
 class NodeHandlers(Handlers):
@@ -22,9 +33,17 @@ class NodeHandlers(Handlers):
         return answer(service.Health(status="ok", peer_id=self._node.peer_id))
 
     @handles(routes.STATUS)
-    async def _status(self, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
-        """The current status of the node and its committee."""
-        return answer(await self._node.at(committee).status())
+    async def _status(
+        self, committee: CommitteeName = MAIN_COMMITTEE, waiting: _RequestKeys = ()
+    ) -> Response:
+        """The current status of the node and its committee.
+
+        With `waiting`, `trading` is null unless one of those requests waits for a committee.
+        """
+        status = await self._node.at(committee).status()
+        if waiting and not any(is_waiting(qualify_key(key)) for key in waiting):
+            status = msgspec.structs.replace(status, trading=None)
+        return answer(status)
 
     @handles(routes.PEERS)
     async def _peers(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
