@@ -50,7 +50,7 @@ DEFECTS: dict[str, Defect] = {
         "repetition_pays_twice",
         "a payment that is asked for again under its key is made again",
         (
-            "node.api.idempotency:Idempotent.__call__",
+            "node.api.idempotency:Idempotent._handle",
             "if key is None:",
             "if True:",
         ),
