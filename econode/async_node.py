@@ -402,15 +402,16 @@ class AsyncNode:
             The current status, then the new one whenever `state`, `reason` or `waiting` changes.
         """
         last_summary = None
-        while True:
-            status = await self.task(task)
-            summary = (status["state"], status["reason"], status["waiting"])
-            if summary != last_summary:
-                last_summary = summary
-                yield status
-                if status["state"] in FINAL_STATES:
-                    return
-            await self._caller.sleep(LOOK_S)
+        with self._caller.awaiting():
+            while True:
+                status = await self.task(task)
+                summary = (status["state"], status["reason"], status["waiting"])
+                if summary != last_summary:
+                    last_summary = summary
+                    yield status
+                    if status["state"] in FINAL_STATES:
+                        return
+                await self._caller.sleep(LOOK_S)
 
     async def logs(
         self, task: str, *, agent: str | None = None, offset: int = 0

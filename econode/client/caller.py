@@ -76,7 +76,7 @@ class Caller:
     def report_outages(self, tell: Callable[[str], None], transport: Blocking) -> None:
         """Call `tell`, from another thread, when a request waits for an unreachable committee.
 
-        That thread asks the node through `transport`. A POST then waits as long as the outage.
+        That thread asks the node through `transport`.
         """
         asker = Caller(self._find_address, transport, None, patience_s=0)
         self._watch = CommitteeWatch(partial(_find_outage, asker), tell)
@@ -155,13 +155,10 @@ class Caller:
         """
         key = (key or uuid.uuid4().hex) if method in _MUTATING_METHODS else None
         headers = {} if key is None else {"idempotency-key": key}
-        # A program's clean-up, such as releasing a lock, must not hang for a whole outage, nor
-        # a request with a timeout of its own.
-        outlasts_outage = method == "POST" and answer_s is None and not path.endswith("/cancel")
         started_at = time.monotonic()
         lost_response: NoAnswer | None = None
         addressed = self._address_to(params)
-        with addressed.awaiting(key, is_watched=bool(key) or path in _LOG_FEEDS) as wait:
+        with addressed.awaiting(key, is_watched=bool(key) or path in _LOG_FEEDS):
             while True:
                 try:
                     request = await self._build_request(
@@ -174,8 +171,7 @@ class Caller:
                 except (NotRunning, NoAnswer, Refused) as failure:
                     if isinstance(failure, NoAnswer):
                         lost_response = failure
-                    outage_s = wait.confirmed_s if outlasts_outage else None
-                    await self._wait_before_retry(failure, started_at, lost_response, outage_s)
+                    await self._wait_before_retry(failure, started_at, lost_response)
 
     async def post_once(self, path: str, body: Any, answer_s: float) -> Answer:
         """Send a request that each repeat would pay for anew. Its response may be an error's.
@@ -295,17 +291,11 @@ class Caller:
         return self if committee == self.committee else self.at(committee)
 
     async def _wait_before_retry(
-        self,
-        failure: Error,
-        started_at: float,
-        lost_response: NoAnswer | None = None,
-        outage_s: float | None = None,
+        self, failure: Error, started_at: float, lost_response: NoAnswer | None = None
     ) -> None:
         """Sleep before the next attempt, or raise `failure` if a retry is useless or time is up.
 
         If an earlier attempt may have taken effect, raises its error, `lost_response`, instead.
-        `outage_s` is the last time at which the request waited for an unreachable committee; the
-        time for retries then counts from there.
         """
         match failure:
             case Refused(status=429) | NoAnswer(is_late=True):
@@ -315,13 +305,11 @@ class Caller:
                     status in _EARLY_REFUSAL_STATUSES or failure.type == "unexpected-answer"
                 )
                 raise lost_response if lost_response and is_early_refusal else failure
-            case Refused() if outage_s is not None:
-                timeout_s = PATIENCE_S
             case _:
                 timeout_s = self._retry_timeout_s
         if isinstance(failure, NotRunning):
             self._address = None
-        if time.monotonic() - (outage_s or started_at) > timeout_s:
+        if time.monotonic() - started_at > timeout_s:
             raise lost_response or failure
         await self._transport.sleep(REPEAT_S)
 

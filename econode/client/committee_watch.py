@@ -35,14 +35,10 @@ those requests waits. Without keys, it returns any outage of that committee."""
 
 @dataclass(eq=False)
 class Wait:
-    """A request under way with the idempotency `key`, or without one a wait for the log to go on.
-
-    `confirmed_s` is the monotonic time at which the node last said that it waits for an outage.
-    """
+    """A request under way with the idempotency `key`; without one, a wait for the log to go on."""
 
     committee: str
     key: str | None = None
-    confirmed_s: float | None = None
     due_s: float = field(default_factory=lambda: time.monotonic() + _FIRST_POLL_S)
     pid: int = field(default_factory=os.getpid)
 
@@ -109,11 +105,8 @@ class CommitteeWatch:
         outage = self._find_outage(committee, [wait.key for wait in asked if wait.key])
         for wait in asked:
             wait.due_s = time.monotonic() + _POLL_S
-            if outage is not None:
-                wait.confirmed_s = time.monotonic()
         if outage is not None and self._told_positions.get(committee) != outage.position:
             self._told_positions[committee] = outage.position
             self._tell(
-                f"waiting for the committee: {outage.reason}. This goes on by itself when the"
-                " committee is back; `econode status` says what to do"
+                f"waiting for the committee: {outage.reason}. `econode status` says what to do"
             )

@@ -17,7 +17,6 @@ from devnet.bench.jobs.market_costs import Bill, Way
 from devnet.bench.jobs.owners import Owners
 from devnet.bench.jobs.sites import Loopback
 from devnet.processes import NodeProcess, stop_all
-from econode.formats.failure_codes import NOT_ACCEPTED
 from econode.machine.syncing import write_atomic
 from econode.node import Node
 from node.machine.installation import make_command
@@ -183,9 +182,7 @@ def _order(
             result = node.run(capability, question.data, **options)
             return result.executor, bytes(result)
         called = node.call(capability, question.data, **options)
-    except econode.TaskFailed as failure:
-        if failure.code != NOT_ACCEPTED:
-            raise
+    except econode.NotAccepted as failure:
         return failure.seller, judged[-1]
     return called.seller, bytes(called)
 
