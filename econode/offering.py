@@ -14,6 +14,7 @@ from typing import Any, Generic, Literal, ParamSpec, TypeVar
 from econode.connection import Connection
 from econode.errors import Error, require_field
 from econode.node import Node
+from econode.selling.pricing import BY_PROGRAM, SHIPPED_STRATEGIES, PriceFunction
 from econode.selling.runs import get_control
 from econode.selling.serving import (
     Host,
@@ -95,10 +96,18 @@ class Capability(Generic[P, R]):
         function: The function to wrap.
         terms: The offer's fields, such as `price` and `jobs`; `econode.capability` builds them.
         sample: The input on which the function is tested before it is offered.
+        price: The function that names each job's price. Default: the price is in `terms`.
     """
 
-    def __init__(self, function: Callable[P, R], terms: dict[str, Any], sample: bytes) -> None:
+    def __init__(
+        self,
+        function: Callable[P, R],
+        terms: dict[str, Any],
+        sample: bytes,
+        price: PriceFunction | None = None,
+    ) -> None:
         self._function = function
+        self._price = price
         self._sample = sample
         self._warning = ""
         self._terms = {
@@ -148,7 +157,7 @@ class Capability(Generic[P, R]):
             raise Error("cannot-serve", detail, remedy=remedy)
         digests = (hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output))
         self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
-        host = Host(run, jobs=self._terms["jobs"])
+        host = Host(run, price=self._price, jobs=self._terms["jobs"])
         host.start()
         with (
             closing(host),
@@ -200,12 +209,29 @@ class Capability(Generic[P, R]):
                 threading.Event().wait(RENEW_S)
 
 
+def _make_price_terms(price: object, cost: int | None) -> dict[str, Any]:
+    """The offer's fields for the arguments `price` and `cost`. Raises Error."""
+    if callable(price):
+        return {"strategy": BY_PROGRAM, "price": cost}
+    if price in SHIPPED_STRATEGIES:
+        return {"strategy": price, "price": cost}
+    if not (price is None or isinstance(price, int)):
+        names = ", ".join(map(repr, SHIPPED_STRATEGIES))
+        detail = f"expected whole credits, a function, or one of {names}, got {price!r}"
+        raise Error("invalid-option", detail, where="price", remedy="write price=5 or price=my_bid")
+    if cost is not None:
+        detail = f"with a cost, expected a function or a strategy as the price, got {price!r}"
+        raise Error("invalid-option", detail, where="cost", remedy="leave out the cost")
+    return {"price": price}
+
+
 def capability(
     function: Callable[P, R] | None = None,
     *,
     name: str | None = None,
     version: str = "1",
-    price: int | None = None,
+    price: int | PriceFunction | Literal["cost_plus", "truthful", "underbid"] | None = None,
+    cost: int | None = None,
     verification: Literal["exact", "accepted", "votes"] | None = None,
     answers: str | None = None,
     jobs: int = 1,
@@ -230,8 +256,11 @@ def capability(
         name: The name that buyers ask for. Default: the function's name, with `-` for `_`.
         version: The capability's version; change it when the same input gives another result.
             Default: `"1"`.
-        price: The asking price per task, in credits. Default: the price in the node's `[agent]`
-            configuration.
+        price: The asking price per task, in credits; or a function that gets a job and returns its
+            price, or None to pass; or the name of a shipped strategy. Default: the price in the
+            node's `[agent]` configuration.
+        cost: Your cost of one run, in credits. A strategy bids from it, and a price function sees
+            it as `job.cost`. Default: the price in the node's `[agent]` configuration.
         verification: How results are verified: other agents run the task again (`"exact"`), the
             buyer decides (`"accepted"`), or several agents vote (`"votes"`). Default: `"votes"`
             with `answers`, `"exact"` if other agents already offer the capability that way, and
@@ -252,7 +281,7 @@ def capability(
         A `Capability`, or a decorator that makes one if `function` is omitted.
 
     Raises:
-        Error: `limits` has an unknown key.
+        Error: `limits` has an unknown key, or `price` or `cost` cannot be used.
     """
     for key in set(limits or ()).difference(LIMITS):
         raise Error(
@@ -262,7 +291,8 @@ def capability(
             remedy="memory, CPU and file limits apply to whole processes: offer the function "
             "with `econode serve MODULE:FUNCTION --limit KEY=VALUE`",
         )
-    terms: dict[str, Any] = {"name": name, "version": version, "price": price, "jobs": jobs}
+    terms: dict[str, Any] = {"name": name, "version": version, "jobs": jobs}
+    terms |= _make_price_terms(price, cost)
     terms |= {
         "verification": verification,
         "answers": answers,
@@ -273,6 +303,6 @@ def capability(
         terms["buyers"] = [buyers] if isinstance(buyers, str) else list(buyers)
 
     def wrap(function: Callable[P, R]) -> Capability[P, R]:
-        return Capability(function, terms, sample)
+        return Capability(function, terms, sample, price if callable(price) else None)
 
     return wrap if function is None else wrap(function)

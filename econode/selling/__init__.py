@@ -4,5 +4,5 @@ The node sends inputs over loopback HTTP (`serving.py`), or over one lasting con
 (`call_line.py`). The function runs in a thread, or in a pool of processes (`workers.py`,
 `worker.py`). `calling.py` calls it, and decides whether a failure is the input's fault or the
 machine's. `runs.py` carries progress and standard error back, and `rlimits.py` limits the
-processes.
+processes. `pricing.py` serves the seller's price function.
 """

@@ -36,6 +36,7 @@ from econode.selling.calling import Run as Run
 from econode.selling.calling import RunFailed as RunFailed
 from econode.selling.calling import attempt as attempt
 from econode.selling.calling import call as call
+from econode.selling.pricing import PriceFunction, ServedPrice
 from econode.selling.runs import Control
 
 INPUT_BYTES_MAX = 64 << 20
@@ -44,6 +45,7 @@ REQUEST_SECONDS_MAX = 30.0
 USER = "node"
 """The user name that the node sends with the secret, in HTTP basic authentication."""
 JUDGE_PATH = "/judge"
+PRICE_PATH = "/price"
 TASK_HEADER = "Econode-Task"
 """Request header with the task's id, in hex."""
 FAILURE_HEADER = "Econode-Failure"
@@ -147,6 +149,7 @@ class Host:
     Args:
         run: Computes a task's result, for `POST /`. Called in a request's thread.
         judge: Scores another seller's result, for `POST /judge`. Default: no judging.
+        price: Names a job's price, for `POST /price`. It takes none of the `jobs`. Default: none.
         jobs: The maximum number of runs at a time.
         tell: Receives a report on each finished request, in that request's thread.
     """
@@ -156,11 +159,14 @@ class Host:
         run: Run,
         judge: Run | None = None,
         *,
+        price: PriceFunction | None = None,
         jobs: int = 1,
         tell: Callable[[Ended], None] = lambda _: None,
     ) -> None:
         self.secret = secrets.token_urlsafe(24)
         self._functions_by_path = {"/": run} | ({} if judge is None else {JUDGE_PATH: judge})
+        if price is not None:
+            self._functions_by_path[PRICE_PATH] = ServedPrice(price).reply
         self._slots = threading.BoundedSemaphore(jobs)
         self._report = tell
         self._server = _Server(("127.0.0.1", 0), _Handler)
@@ -316,6 +322,8 @@ class _Handler(BaseHTTPRequestHandler):
                 f"expected at most {INPUT_BYTES_MAX} bytes, got {length[:20]}\n".encode(),
                 _REFUSED,
             )
+        elif self.path == PRICE_PATH:
+            self._reply(200, run(self.rfile.read(int(length))))
         else:
             self._handle_run(run, int(length))
 

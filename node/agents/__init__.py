@@ -3,5 +3,6 @@
 `offers` holds the capabilities for sale. In each committee an `agent` reads its pending actions
 ("duties") from the committee's state, runs the work through `runs` and `node/work/`, and submits
 bids and results as operations. `findings`, `spot_checks` and `comparisons` do the checking. `fit`
-and `supply` read other sellers' offers for this node as a buyer.
+and `supply` read other sellers' offers for this node as a buyer. `pricing/` asks the owner's code
+for prices.
 """

@@ -30,6 +30,7 @@ from node.agents.lagging import REVEALS, is_close_behind
 from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import run_pack
+from node.agents.pricing.bids import OwnBids
 from node.agents.recall import find_committed_result
 from node.agents.runs import Runs
 from node.agents.spot_checks import SpotChecker
@@ -53,7 +54,7 @@ from protocols.agents.plan import (
     list_work,
     make_offer,
 )
-from protocols.agents.strategies import STRATEGIES
+from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
 from protocols.economy.model import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, Offer
@@ -129,7 +130,7 @@ class Agent(Woken):
             committee=place.committee,
             me=node.key.public,
             secret=compute_agent_secret(node.key),
-            strategy=STRATEGIES[node.config.agent.strategy],
+            strategy=cost_plus,  # unused: `offers.strategies` has every capability
             costs=offers.costs,
             strategies=offers.strategies,
             agree=partial(agree, node.key),
@@ -163,9 +164,11 @@ class Agent(Woken):
             self._planner.is_paid_enough,
         )
         self._checker = SpotChecker(place, self._planner, lambda: self._news.set(), tell_run)
+        self._own_bids = OwnBids(place, offers.pricers, lambda: self._news.set())
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def on_executed(self, executed: Executed) -> None:
+        self._own_bids.note_awards(executed)
         if (
             self._seen is None
             or self._place.chain.state.books.auctions
@@ -204,10 +207,15 @@ class Agent(Woken):
                     self._submit_offer()
                     self._finder.start(nursery, self._outcomes)
                     self._checker.start(nursery, STOPPED if self._has_given_up else None)
+                    self._own_bids.start(nursery, self._may_bid)
                     self._submit_planned()
                     self._seen = self._snapshot_work()
                 elif is_close_behind(self._place):
                     self._submit_planned(only_reveals=True)
+
+    def _may_bid(self, duty: Duty) -> bool:
+        is_away = duty.capability in self._offers.list_away()
+        return not is_away and self._planner.is_willing(self._place.chain.state, duty)
 
     def give_up(self) -> None:
         """Report all runs as failed from now on, because the node is stopping.
@@ -389,7 +397,8 @@ class Agent(Woken):
         invitations = books.list_invitations(me)
         capabilities = {task.capability for task in invitations}
         loads = {id_: self._node.executor.get_load(id_) for id_ in capabilities}
-        findings = self._finder.get_findings()
+        bids, undecided = self._own_bids.decided, self._own_bids.undecided
+        findings = replace(self._finder.get_findings(), bids=bids, undecided=undecided)
         if self._has_given_up:
             unjudged = list_judging(place.chain.state, me, findings)
             failed = {(duty.task, duty.round): STOPPED for duty in unjudged}

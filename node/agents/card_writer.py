@@ -19,7 +19,7 @@ from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
 from node.place import NodeContext
-from protocols.agents.price_list import PRICES, encode_prices
+from protocols.agents.price_list import ASKS, PRICES, encode_prices
 from protocols.agents.strategies import Costs
 from protocols.step import Certified, Executed, Transferred
 
@@ -34,7 +34,8 @@ CARD_MS = CARD_DAYS * 24 * 3_600_000
 class CardWriter:
     """Keeps the node's one card current, and listens to all its committees for changes.
 
-    `costs` holds the node's prices, by capability.
+    `costs` holds the node's prices, by capability. `asks` overrides them with the latest prices
+    that the owner's code has set.
     """
 
     def __init__(
@@ -42,12 +43,14 @@ class CardWriter:
         node: NodeContext,
         costs: Costs,
         list_specs: Callable[[], Iterable[CapabilitySpec]] = tuple,
+        asks: Costs | None = None,
     ) -> None:
         self._node = node
         self._costs = costs
+        self._asks = {} if asks is None else asks
         self._list_specs = list_specs
         self._checked_ms = 0
-        self._checked_costs: Costs = {}
+        self._checked_prices: tuple[Costs, Costs] = ({}, {})
 
     async def run(self) -> None:
         """Check the card periodically, until cancelled. Addresses change and cards expire even
@@ -88,14 +91,17 @@ class CardWriter:
         if place is None or place.seat.catch_up.is_behind():
             return  # the node's current offer is not known until it has caught up
         now_ms = read_timer_ms()
-        if now_ms >= self._checked_ms + CARD_CHECK_MS or self._costs != self._checked_costs:
-            self._checked_ms, self._checked_costs = now_ms, dict(self._costs)
+        has_changed = (self._costs, self._asks) != self._checked_prices
+        if now_ms >= self._checked_ms + CARD_CHECK_MS or has_changed:
+            self._checked_ms, self._checked_prices = now_ms, (dict(self._costs), dict(self._asks))
             self._renew_prices()
             self._renew_specifications()
             self._renew_card(read_clock_ms())
 
     def _renew_prices(self) -> None:
-        self._publish(PRICES, encode_prices(self._costs) if self._costs else None)
+        posted = {id_: cost for id_, cost in self._costs.items() if id_ not in self._asks}
+        self._publish(ASKS, encode_prices(self._asks) if self._asks else None)
+        self._publish(PRICES, encode_prices(posted) if posted else None)
 
     def _renew_specifications(self) -> None:
         sold = [spec for spec in self._list_specs() if spec.id in self._costs]
@@ -118,7 +124,11 @@ class CardWriter:
             for capability in offered
             if capability.id in self._costs
         ]
-        price = min(prices, default=node.config.agent.price_base)
+        # Buyers of release 0.7.0 read no asks, and choose their budget by this hint.
+        asks = [
+            self._asks[capability.id].base for capability in offered if capability.id in self._asks
+        ]
+        price = max(asks) if asks else min(prices, default=node.config.agent.price_base)
         published = node.logs.directory.get_card(node.key.public)
         wanted = Card(offered, addresses, price, now_ms + CARD_MS)
         if (

@@ -18,10 +18,14 @@ import trio
 
 from crdt.facts import OfferedCapability
 from crdt.facts.resources import SERVED_MAX
+from econode.selling.pricing import BY_PROGRAM
+from node.agents.pricing.pricer import Pricer
+from node.agents.pricing.sources import ProgramSource, Source, StrategySource
 from node.home import config
 from node.home.buyers import parse_buyers
 from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_judges
 from node.home.config import Config
+from node.home.own_strategies import choose_strategy
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.gpus import list_gpus
@@ -93,8 +97,15 @@ class Offers:
         """Says whether a capability must not be offered, because its trial is pending or failed."""
         self.learners: dict[bytes, Learner] = {}
         """The price learner of each capability that is priced by run time."""
+        self.pricers: dict[bytes, Pricer] = {}
+        """The pricer of each capability whose prices the owner's code sets."""
+        self.pricer_added = trio.Event()
+        self.on_quote: list[Callable[[], None]] = []
+        """The functions to call when a pricer's quote for calls has changed."""
+        self.asks: dict[bytes, Cost] = {}
+        """The price to publish for each capability with a pricer."""
         self.owner_rates: dict[bytes, int] = {}
-        """The owner's price per second for each such capability, before any learning."""
+        """The owner's price per second for each capability with a learner, before any learning."""
         self.on_demand: dict[bytes, config.Capability] = {}
         """The entries that are offered only while buyers signal demand for them, by id."""
         self.is_closed = False
@@ -131,7 +142,7 @@ class Offers:
 
     @property
     def strategies(self) -> Mapping[bytes, Strategy]:
-        """The bidding strategies of the capabilities that override that of [agent]."""
+        """The bidding strategy of each capability."""
         return self._strategies
 
     @property
@@ -264,6 +275,8 @@ class Offers:
             return False
         if capability in self.without_demand or self.is_withheld(capability):
             return False
+        if capability in self.pricers and not self.pricers[capability].is_ready:
+            return False
         if any(loan.spec.id == capability and not self.is_running(loan) for loan in loans):
             return False
         judge = self._judges[capability]
@@ -374,6 +387,9 @@ class Offers:
             table.pop(loan.spec.id, None)
         self.buyers.pop(loan.spec.id, None)
         self.learners.pop(loan.spec.id, None)
+        if pricer := self.pricers.pop(loan.spec.id, None):
+            pricer.lifetime.cancel()
+            del self.asks[loan.spec.id]
 
     def _restrict_buyers(self, item: config.Capability, spec: CapabilitySpec) -> None:
         if (allowed_buyers := parse_buyers(item.buyers)) is not None:
@@ -388,8 +404,19 @@ class Offers:
             self.owner_rates[spec.id] = rate
         if WAYS[spec.verification].reruns:
             self.rerun_entries[spec.id] = item
-        if item.strategy is not None:
-            self._strategies[spec.id] = STRATEGIES[item.strategy]
+        strategy = choose_strategy(self._agent_settings, item)
+        if strategy in STRATEGIES:
+            self._strategies[spec.id] = STRATEGIES[strategy]
+            return
+        source: Source = (
+            ProgramSource(str(item.target))
+            if strategy == BY_PROGRAM
+            else StrategySource(strategy, spec.id, cost.margin_ppm)
+        )
+        pricer = self.pricers[spec.id] = Pricer(spec, cost, source)
+        self._strategies[spec.id] = pricer.ask
+        self.asks[spec.id] = Cost(pricer.ask.price)
+        self.pricer_added.set()
 
 
 def _accepts_packs(spec: CapabilitySpec) -> bool:
@@ -422,7 +449,7 @@ def make_cost(agent: config.Agent, item: config.Capability) -> Cost:
     rate = item.price_per_run_second
     if rate is None:
         rate = agent.price_per_run_second if item.price_base is None else 0
-    if (item.strategy or agent.strategy) == "underbid":
+    if choose_strategy(agent, item) not in ("cost_plus", "truthful"):
         rate = 0
     return Cost(
         with_default(item.price_base, agent.price_base),

@@ -16,7 +16,7 @@ from econode.formats.fuel import RATES
 from identity.errors import InvalidBytes
 from node.place import Place
 from node.problem import Problem
-from protocols.agents.price_list import PRICES, decode_prices
+from protocols.agents.price_list import ASKS, PRICES, decode_prices
 from protocols.agents.quotes import (
     Quote,
     RequestedTerms,
@@ -91,7 +91,7 @@ def read_supply(
     # The capability is priced by fuel (counted instructions) if most of its offers are.
     fuelled_count = sum(name in RATES for name in names)
     is_fuelled = fuelled_count > len(names) / 2
-    sellers = [_read_seller(state, directory, key, capability) for key in active]
+    sellers = [read_seller(state, directory, key, capability) for key in active]
     return Supply(sellers, (), is_fuelled)
 
 
@@ -112,9 +112,11 @@ def quote_task(
     return quote
 
 
-def _read_seller(
-    state: EconomyState, directory: Directory, key: bytes, capability: bytes
-) -> Seller:
+def read_seller(state: EconomyState, directory: Directory, key: bytes, capability: bytes) -> Seller:
+    """The seller `key` of a capability, with the prices that it has published."""
+    asks = directory.get_data(key, *ASKS)
+    if asks is not None and (ask := _decode(asks.value).get(capability)):
+        return Seller(key, state.committee.is_member(key), ask, is_moving=True)
     price_list = directory.get_data(key, *PRICES)
     card = directory.get_card(key)
     cost = None if price_list is None else _decode(price_list.value).get(capability)

@@ -13,7 +13,7 @@ from node.home.config_calls import SERVERS_MAX, AliasName, AliasTarget, Calls, M
 from node.home.config_network import ADDRESSES_MAX, PEERS_MAX
 from node.home.config_network import Network as Network
 from node.home.config_network import RelaySection as RelaySection
-from node.home.config_section import Credits, Meta, StrategyName
+from node.home.config_section import AnyStrategyName, Credits, Meta
 from node.home.config_section import Section as Section
 from node.home.config_sharing import Sharing
 from node.home.config_trade import TRADES_MAX
@@ -152,11 +152,12 @@ class Agent(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
         Meta(description="Bid for tasks that the [[capability]] entries below can do."),
     ] = True
     strategy: Annotated[
-        StrategyName,
+        AnyStrategyName,
         Meta(
             description="The default bidding strategy. cost_plus bids the cost plus the margin."
             " truthful bids the cost in auctions where that is optimal, and shades its bid in"
             " pay-as-bid auctions. underbid always bids 1 credit, and buys nothing."
+            " MODULE:NAME is your own strategy for capabilities, beside config.toml or installed."
         ),
     ] = "cost_plus"
     price_base: Annotated[

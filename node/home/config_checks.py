@@ -17,6 +17,7 @@ from node.home.addresses import has_port_zero
 from node.home.buyers import parse_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
 from node.home.config_sharing import GRANT_KEYS
+from node.home.own_strategies import check_strategies
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
 from node.native import promise as native
@@ -69,6 +70,7 @@ def check_config(config: Config, place: Place) -> None:
     _check_resources(config, place)
     _check_light(config, place)
     _check_rules(config, place)
+    check_strategies(config, place)
     _check_trades("want", config.want, place)
     _check_trades("sell", config.sell, place)
     for number, sale in enumerate(config.sell):

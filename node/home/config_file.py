@@ -25,6 +25,7 @@ from node.home.config_lines import Trail, find_line, find_lines
 from node.home.config_untouched import drop_old_defaults
 from node.home.config_values import read_raw, read_value
 from node.home.given import PREFIX, VARIABLES
+from node.home.own_strategies import list_missing_strategies
 from node.problem import Problem
 from node.text.files import find_typeset, read_text
 from node.text.shell import describe_first_steps
@@ -134,12 +135,13 @@ def load_runnable(
 
 
 def list_missing(path: Path, config: Config) -> list[Problem]:
-    """One Problem for each capability that needs something that this machine lacks."""
+    """One Problem for each capability or strategy that needs something that this machine lacks."""
     text = _read(path)
     missing = [
         find_missing(item, path.parent, partial(_locate_capability, path, text, number))
         for number, item in enumerate(config.capability)
     ]
+    missing += list_missing_strategies(config, path.parent, partial(_locate, path, text))
     return [problem for problem in missing if problem]
 
 

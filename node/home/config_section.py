@@ -8,6 +8,11 @@ Meta = msgspec.Meta
 
 Credits = Annotated[int, Meta(ge=0, le=(1 << 63) - 1)]
 StrategyName = Literal["cost_plus", "truthful", "underbid"]
+AnyStrategyName = Annotated[
+    str,
+    Meta(pattern=r"^(cost_plus|truthful|underbid|[A-Za-z_][\w.]{0,199}:[A-Za-z_]\w{0,99})\Z"),
+]
+"""A shipped strategy's name, or an owner's own strategy as MODULE:NAME."""
 
 
 class Section(

@@ -6,7 +6,7 @@ auctions) that it buys and sells.
 
 from typing import Annotated, Literal
 
-from node.home.config_section import Credits, Meta, Section, StrategyName
+from node.home.config_section import AnyStrategyName, Credits, Meta, Section, StrategyName
 
 TRADES_MAX = 64
 LINGER = "10m"
@@ -98,10 +98,10 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
         ),
     ] = ""
     strategy: Annotated[
-        StrategyName | None,
+        AnyStrategyName | None,
         Meta(
-            description="The bidding strategy. If this key or one of the following is omitted, the"
-            " value from [agent] applies."
+            description="The bidding strategy: a shipped one, or your own as MODULE:NAME. If this"
+            " key or one of the following is omitted, the value from [agent] applies."
         ),
     ] = None
     price_base: Annotated[Credits | None, Meta(description="Base cost per task, in credits.")] = (

@@ -11,8 +11,9 @@ can reveal its earlier commitments; a lost result is computed again.
 
 import hmac
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from msgspec import UNSET
 
@@ -22,6 +23,7 @@ from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers, select_offerable
+from protocols.agents.own_prices import list_possible_bids
 from protocols.agents.said import (
     RECORDED_KINDS,
     RESPONSES_BY_PHASE,
@@ -83,11 +85,6 @@ from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
 
-PRICES_TRIED_MAX = 10_000
-"""The most prices that an agent tries in order to find the bid behind its own commitment, if its
-costs have changed since it bid.
-"""
-
 
 @dataclass(frozen=True, slots=True)
 class Output:
@@ -139,6 +136,7 @@ class Findings:
     - `loads`: the workload of each capability; without an entry it bids on everything.
     - `samples`: its results in spot checks, by `spot.make_run_key`.
     - `undelivered`: tasks whose returned files the members did not accept.
+    - `bids`, `undecided`: the bids that the owner's code has set or still owes, by task and round.
     """
 
     scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
@@ -149,6 +147,8 @@ class Findings:
     loads: Mapping[bytes, Load] = field(default_factory=dict)
     samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
     undelivered: frozenset[bytes] = frozenset()
+    bids: Mapping[tuple[bytes, int], int | None] = field(default_factory=dict)
+    undecided: Container[tuple[bytes, int]] = ()
 
 
 NOTHING_ELSE = Findings()
@@ -198,7 +198,7 @@ class Planner:
             for duty in duties
             if (RECORDED_KINDS.get(duty.kind, duty.kind), duty.task, duty.round) not in submitted
         ]
-        bid_openings = _drop_none(self._open_bid(duty) for duty in due)
+        bid_openings = _drop_none(self._open_bid(duty, findings) for duty in due)
         work_openings = _drop_none(self._open_work(duty, outcomes) for duty in due)
         work_commitments = _drop_none(
             self._make_refusal(state, duty) or self._seal_work(duty, outcomes) for duty in due
@@ -333,7 +333,8 @@ class Planner:
         )
         items = []
         for duty in bids:
-            if ("bid", duty.task, duty.round) in submitted:
+            key = (duty.task, duty.round)
+            if ("bid", *key) in submitted or key in findings.undecided:
                 continue
             load = findings.loads.get(duty.capability)
             fit: Fit = "fits" if self.is_willing(state, duty) else "never"
@@ -344,7 +345,7 @@ class Planner:
                 # The agent is only busy if it has open bids: their deposits will be returned.
                 fit = "busy" if duty.rules.waiting_for_room and open_bids.total() else "never"
             is_wanted = fit != "never" and self.is_check_paid(duty)
-            price = self._decide(duty) if is_wanted else None
+            price = findings.bids.get(key, self._decide(duty)) if is_wanted else None
             commitment = None
             if price is not None and fit == "fits" and duty.capability not in findings.away:
                 free -= duty.deposit
@@ -356,11 +357,12 @@ class Planner:
             items.append(BidCommitment(duty.task, duty.round, commitment, slots))
         return items
 
-    def _open_bid(self, duty: Duty) -> BidOpening | None:
+    def _open_bid(self, duty: Duty, findings: Findings) -> BidOpening | None:
         if duty.kind != "reveal_bid":
             return None
         salt = self.derive_salt(duty.task, duty.round, "bid")
-        for price in self._guess_bids(duty):
+        kept = _drop_none([findings.bids.get((duty.task, duty.round))])
+        for price in chain(kept, self._guess_bids(duty)):
             if self._compute_bid_seal(duty, price, salt) == duty.commitment:
                 return BidOpening(duty.task, duty.round, price, salt)
         return None
@@ -372,10 +374,7 @@ class Planner:
         """
         if (price := self._decide(duty)) is not None:
             yield price
-        yield duty.budget
-        steps = {duty.items, 1} if duty.run_us else {duty.items}
-        for step in steps:
-            yield from range(step, duty.budget, step)[:PRICES_TRIED_MAX]
+        yield from list_possible_bids(duty)
 
     def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
         committee = self.committee

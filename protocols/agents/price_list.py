@@ -19,6 +19,9 @@ from protocols.genesis import PPM
 
 PRICES = Place("econode", "prices")
 """The namespace and the key of the list."""
+ASKS = Place("econode", "asks")
+"""A list of the same form, with the latest prices of the capabilities that the owner's code prices.
+They are not in PRICES, because buyers refuse a call's quote above that list."""
 LIST_BYTES_MAX = 16 * 1024
 
 

@@ -33,6 +33,8 @@ UNKNOWN_ASK = 100
 """The ask that is assumed where no seller's prices are known."""
 SPARE_FACTOR_MAX = 3
 """The check fee is raised by at most this factor to meet the asks of substitute checkers."""
+MOVING_FACTOR_MAX = 10
+"""A default budget exceeds an ask that moves by at most this factor: more takes the owner's yes."""
 CEILING_MIN = 1_000
 CEILING_SHARE = 100
 """Unless the buyer names a budget, a run costs at most CEILING_MIN credits, or 1/CEILING_SHARE of
@@ -43,13 +45,15 @@ the buyer's credits if that is more. Otherwise a lone seller could ask for all o
 @dataclass(frozen=True, slots=True)
 class Seller:
     """A seller that may take a task. `cost` is None if its price list is not known; `hint` is then
-    the price in its public profile (its card), or 0.
+    the price in its public profile (its card), or 0. With `is_moving`, its owner's code prices each
+    task, and `cost` is only its latest price.
     """
 
     key: bytes
     is_member: bool
     cost: Cost | None
     hint: int = 0
+    is_moving: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,6 +76,9 @@ class Supply:
             if seller.cost is not None and (seller.is_member or not only_members)
         )
 
+    def has_moving_prices(self) -> bool:
+        return any(seller.is_moving for seller in self.sellers)
+
     def has_time_prices(self) -> bool:
         return any(seller.cost and seller.cost.second_price for seller in self.sellers)
 
@@ -87,7 +94,7 @@ class Supply:
                 cost = flatten_cost(cost, input_bytes, run_us, items)
             elif cost:
                 cost = Cost(items * compute_ask(cost, input_bytes, terms.lease_ms))
-            return Seller(seller.key, seller.is_member, cost, items * seller.hint)
+            return Seller(seller.key, seller.is_member, cost, items * seller.hint, seller.is_moving)
 
         if not run_us and items == 1:
             return self
@@ -98,7 +105,7 @@ class Supply:
         """Whether all sellers' prices are known, and at least one of the sellers is a member. A
         quote then need not guess any price.
         """
-        is_known = all(seller.cost is not None for seller in self.sellers)
+        is_known = all(seller.cost is not None and not seller.is_moving for seller in self.sellers)
         return is_known and any(seller.is_member for seller in self.sellers)
 
     def get_median_price(self) -> int | None:
@@ -171,6 +178,11 @@ def make_affordable_quote(
     budget still covers the asks, as far as the payer's credits allow.
     """
     quote = make_quote(state, supply, wanted)
+    if supply.has_moving_prices() and not (wanted.budget or quote.terms.votes):
+        # The margin for a price that moves must not by itself need the buyer's approval.
+        ceiling = CEILING_MIN if payer is None else compute_ceiling(state, payer, None)
+        budget = min(quote.budget, max(ceiling, quote.asks[0]))
+        quote = Quote(budget, quote.duration_ms, quote.terms, quote.asks)
     parameters = state.parameters
     owned = U63_MAX if payer is None else _count_owned(state, payer, "escrow")
     deposits = compute_share(quote.budget, parameters.deposit_ppm) * parameters.awards_active_max
@@ -251,7 +263,9 @@ def choose_duration_ms(state: EconomyState, terms: TaskTerms) -> int:
 
 
 def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
-    """The default budget: 1.5 times the second lowest ask, or a lone seller's ask.
+    """The default budget: 1.5 times the second lowest ask, or a lone seller's ask. Where a
+    price moves, it is twice that ask, or up to MOVING_FACTOR_MAX times if that reaches UNKNOWN_ASK
+    or the recent awards' median.
 
     In a voted task several randomly drawn sellers share the budget, so each share is made large
     enough to cover that many sellers' asks.
@@ -264,6 +278,10 @@ def choose_budget(supply: Supply, input_bytes: int, terms: TaskTerms) -> int:
         )
     if not asks:
         return _guess_ask(supply, asks, input_bytes, terms)
+    if supply.has_moving_prices():
+        guess = max(UNKNOWN_ASK * (terms.items or 1), supply.get_median_price() or 0)
+        ask = _get_second_lowest(asks)
+        return min(max(2 * ask, guess), MOVING_FACTOR_MAX * ask, U63_MAX)
     # Prices by time may rise while the task waits, so even a lone seller's ask gets a margin. That
     # costs nothing, since a lone seller is paid only its bid.
     if terms.run_us:

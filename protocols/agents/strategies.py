@@ -1,9 +1,10 @@
 """Bidding strategies: `decide(view, rng)` says what an agent (a node's bidder) bids, or that it
 passes.
 
-A strategy is pure: it knows only the view and `rng`, which is seeded by the agent's secret and the
-auction, so a restarted agent decides the same again. A sealed bid for a task is revealed by
-deciding once more, so a task's view holds nothing that changes in between.
+A shipped strategy is pure: it knows only the view and `rng`, which is seeded by the agent's secret
+and the auction, so a restarted agent decides the same again. A sealed bid for a task is revealed by
+deciding once more, so a task's view holds nothing that changes in between. An owner's own strategy
+need not be pure: it is asked once (`own_prices.py`).
 
 In second-price, multi-unit, VCG and call auctions (`protocols/auction`), bidding the true cost or
 value is best. Where winners pay their own bids, that earns nothing. There `truthful` shades its bid
@@ -24,6 +25,7 @@ from crdt.facts import OfferedQuote
 from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
 from econode.formats.fuel import INCLUDED_S
 from econode.formats.pack_format import compute_item_bytes
+from econode.selling.pricing import JobToPrice
 from identity.schema import U63_MAX
 from protocols.economy.model import Duty
 from protocols.economy.task_terms import compute_time_price
@@ -89,6 +91,8 @@ class View:
     `free` is the agent's free credits, and `posted` the price posted for the capability. Each is
     None if it is unknown. Both are None for a task's sealed bid: they may change before the agent
     repeats its decision to reveal the bid.
+
+    `job` has the load and the recent prices. Only an owner's own strategy gets it.
     """
 
     kind: AuctionKind
@@ -105,6 +109,7 @@ class View:
     leads: bool = False
     free: int | None = None
     posted: int | None = None
+    job: JobToPrice | None = None
 
 
 @dataclass(frozen=True, slots=True)

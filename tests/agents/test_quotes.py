@@ -15,6 +15,7 @@ from protocols.agents.quotes import (
     Supply,
     TooExpensive,
     check_ceiling,
+    make_affordable_quote,
     make_quote,
 )
 from protocols.agents.strategies import MIB, Cost, compute_ask
@@ -54,6 +55,19 @@ def quote(supply, state=None, size=100, budget=None, duration_ms=None, **terms):
 def test_the_budget_follows_the_second_lowest_ask(asks, budget):
     assert quote(sell(*asks)).budget == budget
     assert quote(sell(*asks), budget=7).budget == 7
+
+
+@pytest.mark.parametrize(
+    ("posted", "ask", "budget"),
+    [((), 3, 30), ((), 30, 100), ((), 300, 600), ((), 700, 1_000), ((10,), 300, 600)],
+)
+def test_the_budget_leaves_room_for_a_moving_price_within_the_ceiling(posted, ask, budget):
+    supply = Supply([*sell(*posted).sellers, Seller(b"", True, Cost(ask), is_moving=True)])
+    state, wanted = make_state(), RequestedTerms(100, TaskTerms())
+    state.committee.n = 4
+    chosen = make_affordable_quote(state, b"buyer", supply, wanted)
+    assert chosen.budget == budget
+    check_ceiling(state, b"buyer", wanted, chosen)
 
 
 def test_the_size_and_a_named_lease_count_and_a_chosen_lease_does_not():

@@ -35,8 +35,8 @@ def pair(tmp_path_factory):
         yield pair
 
 
-def serve(pair, stack, seller, *words):
-    pair.environment["PYTHONPATH"] = str(pair.releases[seller])
+def serve(pair, stack, seller, *words, modules=None):
+    pair.environment["PYTHONPATH"] = str(pair.releases[seller]) + (f":{modules}" if modules else "")
     pair.serve(seller, *words)
     stack.callback(lambda: stop_all([pair.sellers.pop(seller)]))
 
@@ -82,3 +82,13 @@ def test_a_task_and_a_call(pair, buyer):
         serve(pair, stack, seller, "--command", "wc -w", "--name", name)
         pair.wait_offer(buyer, name, pair.get(seller, "status")["peer_id"])
         assert pair.run_python(buyer, "-c", TASK_AND_CALL, name).split() == ["2", "3"]
+
+
+def test_an_old_buyer_pays_the_price_that_a_function_sets(pair, tmp_path):
+    (tmp_path / "bidding.py").write_text("def bid(job):\n    return 300\n")
+    words = ("--command", "wc -w", "--name", "dear", "--price", "bidding:bid")
+    with ExitStack() as stack:
+        serve(pair, stack, "bob", *words, modules=tmp_path)
+        pair.wait_offer("ann", "dear", pair.get("bob", "status")["peer_id"])
+        assert pair.run_python("ann", "-c", TASK_AND_CALL, "dear").split() == ["2", "3"]
+    assert 300 in [task["price"] for task in pair.get("ann", "tasks")["tasks"]]

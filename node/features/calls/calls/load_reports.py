@@ -1,4 +1,5 @@
-"""Sends a model's quote again to those who have lately asked for it, when its load changes."""
+"""Sends a quote again to those who have lately asked for it, when a model's load changes, or a
+price that the owner's code sets."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -17,11 +18,12 @@ _PAUSE_SECONDS = 0.02
 @dataclass(slots=True)
 class _Subscription:
     until_ms: int
-    reported_load: int
+    reported: int | None
+    """The load or the price in the last quote."""
 
 
 class LoadReports:
-    """Reports load changes to subscribed buyers. `send_quote` takes a buyer and a model's id."""
+    """Reports changes to subscribed buyers. `send_quote` takes a buyer and a ware's id."""
 
     def __init__(self, wares: Wares, send_quote: Callable[[bytes, bytes], object]) -> None:
         self._wares = wares
@@ -30,8 +32,11 @@ class LoadReports:
         self._changed = trio.Event()
 
     def subscribe(self, buyer: bytes, quote: Quote) -> None:
-        if quote.load:
-            subscription = _Subscription(read_trio_ms() + WATCH_MS, quote.load.others)
+        """Note a buyer's request, which got `quote`."""
+        if quote.load or self._wares.note_request(quote.capability, buyer):
+            own_quote = self._wares.get_own_quote(quote.capability)
+            reported = quote.load.others if quote.load else own_quote
+            subscription = _Subscription(read_trio_ms() + WATCH_MS, reported)
             put_newest(
                 self._subscriptions, (buyer, quote.capability), subscription, _SUBSCRIPTIONS_MAX
             )
@@ -47,10 +52,13 @@ class LoadReports:
             await trio.sleep(_PAUSE_SECONDS)
 
     def _report(self) -> None:
-        for (buyer, model_id), subscription in list(self._subscriptions.items()):
-            model = self._wares.models.get(model_id)
-            if model is None or read_trio_ms() >= subscription.until_ms:
-                del self._subscriptions[buyer, model_id]
-            elif (others := model.describe_load(buyer).others) != subscription.reported_load:
-                subscription.reported_load = others
-                self._send_quote(buyer, model_id)
+        for (buyer, id_), subscription in list(self._subscriptions.items()):
+            model = self._wares.models.get(id_)
+            is_gone = model is None and not self._wares.has_pricer(id_)
+            if is_gone or read_trio_ms() >= subscription.until_ms:
+                del self._subscriptions[buyer, id_]
+                continue
+            current = model.describe_load(buyer).others if model else self._wares.get_own_quote(id_)
+            if current != subscription.reported:
+                subscription.reported = current
+                self._send_quote(buyer, id_)

@@ -14,6 +14,7 @@ from econode.formats.direct_packs import read_head
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
+from node.agents.offers import Offers
 from node.features.calls.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.calls.debts import Debts
 from node.features.calls.calls.load_reports import LoadReports
@@ -75,6 +76,7 @@ class Seller:
         self._upkeep = Upkeep(self._runs, self.billing, self._has_queue)
         self.stored_calls = StoredCalls(self.customers, self._runs, self.billing)
         self.load_reports = LoadReports(self._wares, self._send_quote)
+        node.services[Offers].on_quote.append(self.load_reports.note_change)
         self._is_running = self._is_stopping = False
 
     async def load(self) -> None:
@@ -517,7 +519,7 @@ class Seller:
         A buyer of release 0.7.0 may name the rates of one core for any pack."""
         if stored := self._wares.find_stored(run.capability):
             return stored.accepts_rates(run.customer.buyer, ware.rates, run.rates, data)
-        if run.rates == ware.rates:
+        if run.rates == ware.rates or self._wares.has_just_quoted(run.capability, run.rates):
             return True
         try:
             cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1

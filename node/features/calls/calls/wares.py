@@ -17,11 +17,13 @@ from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.features.calls.calls.sold_ceiling import SoldCeiling
+from node.machine.beat import read_trio_ms
 from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.work.context import Emit, RunContext
 from node.work.executor import ExecutorClosed, Failed
 from protocols.agents.price_list import make_rates
+from protocols.agents.strategies import Cost
 from protocols.calls.messages import Capacity, Failure, ModelLoad, RunBid
 from protocols.calls.metering import ByteMeter
 from protocols.calls.rates import Rates
@@ -156,8 +158,15 @@ class _CapabilityWare:
 
     def update(self, offered: OfferedCapability) -> None:
         self.name = offered.name
-        self.rates = make_rates(self._offers.costs[self._id])
+        self._posted = make_rates(self._offers.costs[self._id])
+        self.pricer = self._offers.pricers.get(self._id)
         self.jobs = self._limiter.total_tokens = self._executor.get_load(self._id).workers
+
+    @property
+    def rates(self) -> Rates:
+        if self.pricer is None or self.pricer.quote is None:
+            return self._posted
+        return make_rates(Cost(self.pricer.quote))
 
     def serves(self, buyer: bytes) -> bool:
         return self._offers.serves(self._id, buyer)
@@ -166,6 +175,8 @@ class _CapabilityWare:
         return ByteMeter(data)
 
     async def run(self, work: Work) -> None:
+        if self.pricer is not None:
+            self.pricer.calls.note_call(read_trio_ms())
         work.units = (len(work.data), 0)
         context = RunContext(work.buyer, emit=work.emit)
         try:
@@ -252,9 +263,33 @@ class Wares:
             ware = ware_or_refusal
         if not ware.serves(buyer):
             return "it serves other buyers only"
+        if (pricer := self._offers.pricers.get(capability)) and pricer.quote is None:
+            return "it names no price for calls now"
         free_peers = self._offers.sharing.free
         is_free = free_peers and self.is_timed(capability) and compute_peer_id(buyer) in free_peers
         return _FreeWare(ware) if is_free else ware
+
+    def note_request(self, capability: bytes, buyer: bytes) -> bool:
+        """Note a request for a quote. Returns whether the owner's code sets that quote."""
+        pricer = self._offers.pricers.get(capability)
+        if pricer is None or not self._offers.serves(capability, buyer):
+            return False
+        pricer.calls.note_request(read_trio_ms())
+        return True
+
+    def has_pricer(self, capability: bytes) -> bool:
+        return capability in self._offers.pricers
+
+    def get_own_quote(self, capability: bytes) -> int | None:
+        """The price of a call that the owner's code has set; None if it has set none."""
+        pricer = self._offers.pricers.get(capability)
+        return None if pricer is None else pricer.quote
+
+    def has_just_quoted(self, capability: bytes, rates: Rates) -> bool:
+        """Whether the owner's code has replaced these rates only a moment ago."""
+        pricer = self._offers.pricers.get(capability)
+        former = None if pricer is None else pricer.get_former_quote()
+        return former is not None and rates == make_rates(Cost(former))
 
     def find_refusal(self, buyer: bytes) -> str:
         """The reason to refuse this buyer's calls (a block or a pause); empty if there is none."""

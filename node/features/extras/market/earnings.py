@@ -12,6 +12,8 @@ def describe_earnings(offers: Offers, learning: PriceLearning) -> Earnings:
         price = "it is offered no longer"
         if learner := offers.learners.get(id_):
             price = learner.explain()
+        elif pricer := offers.pricers.get(id_):
+            price = f"{pricer.source.description} sets its prices, lately {pricer.standing_price}"
         elif cost := offers.costs.get(id_):
             price = f"it asks a flat {cost.base}; with a price by time it would learn"
         counts = (x.bids, x.won, x.checks, x.run_us / 1e6, x.credits)

@@ -10,6 +10,7 @@ from node.agents.departure import depart
 from node.agents.learning import PriceLearning
 from node.agents.offers import Offers
 from node.agents.onward import go_onward
+from node.agents.pricing.quoting import Quoting
 from node.agents.samples import Samples
 from node.agents.trials import Trials
 from node.feature import Feature
@@ -33,7 +34,10 @@ def _add_offers(node: NodeContext) -> None:
     offers.is_withheld = services.add(Trials(node, offers)).is_withheld
     samples = services.add(Samples(node, offers))
     services.warnings.append(lambda: samples.warnings.values())
-    card_writer = services.add(CardWriter(node, offers.costs, node.executor.list_specs))
+    services.add(Quoting(node, offers))
+    card_writer = services.add(
+        CardWriter(node, offers.costs, node.executor.list_specs, offers.asks)
+    )
     node.transport.reach.on_change = card_writer.look
     services.leave_hooks.append(
         lambda: depart(offers, [(place, place.services[Agent]) for place in places])

@@ -1,7 +1,7 @@
 """Defines the HTTP requests and responses by which local programs offer, through this node, to run
 tasks for the network."""
 
-from typing import Annotated
+from typing import Annotated, Literal
 
 import msgspec
 
@@ -45,6 +45,8 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     program also scores results, at /judge; `judged` needs that. `verification` None: `exact` if
     other agents already offer the capability as exact, else `accepted`. `answers`: for `votes`, as
     in config.toml. `price`: credits for each task; None: the price from [agent] in config.toml.
+    `strategy`: a shipped strategy, or `program`: the program prices each job, at /price. `price` is
+    then the cost.
     `per_second`: credits for a second of run time, where a task states that.
     `jobs`: the number of concurrent requests. The node cancels a run by closing its connection.
     `buyers`: the PeerIds of the only accounts whose tasks are run or checked; None: all.
@@ -68,6 +70,7 @@ class OfferRequest(Answer, frozen=True, forbid_unknown_fields=True, omit_default
     buyers: Annotated[tuple[str, ...], msgspec.Meta(min_length=1, max_length=64)] | None = None
     tolerance: Tolerance | None = None
     files: bool = False
+    strategy: Literal["cost_plus", "truthful", "underbid", "program"] | None = None
 
 
 class Offer(Answer, frozen=True):
@@ -77,7 +80,8 @@ class Offer(Answer, frozen=True):
     recorded the offer. `under_way` tasks may still need the program after the offer is withdrawn.
     `obstacle`: why it gets no work now. `limits`: the effective limits. `on_trial`: the node is
     testing it on recent verified tasks, and offers it only if the results match. `warning`: its
-    sample's result differs from those of other offers.
+    sample's result differs from those of other offers, or its price function has failed.
+    `strategy`: how it bids; with `program` or MODULE:NAME, `price` is only the cost.
     """
 
     name: str
@@ -99,6 +103,7 @@ class Offer(Answer, frozen=True):
     on_trial: bool = False
     warning: str = ""
     tolerance: float | None = None
+    strategy: str = "cost_plus"
 
 
 class Offers(Answer, frozen=True):

@@ -7,6 +7,7 @@ from dataclasses import replace
 import msgspec
 import trio
 
+from econode.selling.pricing import BY_PROGRAM
 from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
@@ -22,6 +23,7 @@ from node.home.capability import (
     make_spec,
 )
 from node.home.config import Capability
+from node.home.own_strategies import choose_strategy
 from node.machine.local_time import tell_clock
 from node.monitoring.penalties import Penalties
 from node.place import NodeContext, Place
@@ -62,7 +64,8 @@ class OfferService:
         """Make or renew an offer. Returns before a committee has recorded it.
 
         Problems: agent-disabled, banned, bond-too-small, already-offered, too-many-offers,
-        invalid-answers, invalid-buyers, invalid-tolerance, no-judge, no-service, results-differ.
+        invalid-answers, invalid-buyers, invalid-option, invalid-tolerance, no-judge, no-service,
+        results-differ.
         """
         check_agent(self._node)
         loans = self._offers.loans
@@ -70,6 +73,9 @@ class OfferService:
         if name in loans and self._offers.is_running(loans[name]):
             check_maker(self._creator_tokens.get(name), f"the offer {name}")
         self._check_answers(wanted)
+        if wanted.strategy == BY_PROGRAM and wanted.per_second:
+            detail = f"with a price function, expected no price by time, got {wanted.per_second:g}"
+            raise Problem("invalid-option", detail, where="per_second", remedy="leave one out")
         way = "votes" if wanted.answers else wanted.verification
         if wanted.tolerance is not None:
             self._check_tolerance(wanted, way)
@@ -263,6 +269,8 @@ class OfferService:
         id_ = loan.spec.id
         me = self._node.key.public
         limits = loan.limits or self._limits
+        pricer = self._offers.pricers.get(id_)
+        warnings = (self._node.services[Samples].warnings.get(id_), pricer and pricer.get_warning())
         return schemas.Offer(
             name=loan.spec.name,
             version=loan.spec.version,
@@ -285,7 +293,8 @@ class OfferService:
             withdrawn=loan.is_withdrawn,
             obstacle=self._find_obstacle(id_),
             on_trial=self._node.services[Trials].is_pending(id_),
-            warning=self._node.services[Samples].warnings.get(id_, ""),
+            warning="; ".join(filter(None, warnings)),
+            strategy=choose_strategy(self._node.config.agent, loan.item),
             limits=schemas.OfferLimits(
                 limits.wall_s, limits.input_bytes_max, limits.output_bytes_max
             ),
@@ -307,12 +316,12 @@ def _make_config_entry(request: schemas.OfferRequest, way: schemas.Verification)
         tolerance=request.tolerance,
         judge=f"{url}judge" if request.judges else None,
         specification=request.specification,
-        strategy="cost_plus" if priced else None,
+        strategy=request.strategy or ("cost_plus" if priced else None),
         price_base=request.price,
         price_per_run_second=request.per_second,
         price_per_kib=0 if priced else None,
         price_per_mib=0 if priced else None,
-        margin_ppm=0 if priced else None,
+        margin_ppm=0 if priced and request.strategy is None else None,
         buyers=request.buyers,
     )
 

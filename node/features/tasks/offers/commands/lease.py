@@ -9,6 +9,7 @@ from typing import Any
 
 import msgspec
 
+from econode.selling.pricing import SHIPPED_STRATEGIES, PriceFunction
 from econode.selling.serving import Ended, Host
 from econode.text.quantities import format_count
 from node.client.client import NodeClient, connect
@@ -41,15 +42,16 @@ def lend(
     terms: dict[str, Any],
     as_json: bool,
     count_room: Callable[[], int] | None = None,
+    price: PriceFunction | None = None,
 ) -> dict[str, Any]:
     """Offer the program on these terms until Ctrl-C or SIGTERM. Returns the offer, and the counts
     of done and failed runs. Raises Problem if the node refuses the offer.
 
     `count_room`, given for a Dask cluster, returns how many tasks can run at once now. While that
-    is 0, the offer is withdrawn.
+    is 0, the offer is withdrawn. `price` is the owner's price function, if there is one.
     """
     events: Events = SimpleQueue()
-    host = Host(program.run, program.judge, jobs=terms["jobs"], tell=events.put)
+    host = Host(program.run, program.judge, price=price, jobs=terms["jobs"], tell=events.put)
     host_fields: dict[str, Any] = {
         "judges": program.judge is not None,
         "port": host.port,
@@ -258,6 +260,8 @@ class _Session:
 
 
 def _describe_price(offer: Offer, takes_files: bool) -> str:
+    if offer.strategy not in SHIPPED_STRATEGIES:
+        return "set by your code for each job"
     price = f"at least {format_count(offer.price, 'credit')} a task"
     if offer.per_second:
         price = f"{offer.per_second:g} credits a second of run time"

@@ -11,9 +11,9 @@ import typer
 from node.commands.common import HomeOption, JsonOption, hint, open_client, open_home, show
 from node.commands.reading import read_peers
 from node.features.tasks.tasks.commands.inputs import read_file
-from node.features.tasks.tasks.commands.verdicts import AMOUNT_MAX
 
 if TYPE_CHECKING:
+    from econode.selling.pricing import PriceFunction
     from node.features.tasks.offers.commands.program import Kind
     from node.home.file_command import FileCommand
     from node.home.folder import Home
@@ -72,8 +72,12 @@ SpecificationOption = Annotated[
     ),
 ]
 PriceOption = Annotated[
-    int | None,
-    typer.Option(min=0, max=AMOUNT_MAX, help="Price per task, in credits. [from config.toml]"),
+    str | None,
+    typer.Option(
+        metavar="CREDITS",
+        help="Price per task, in credits; or MODULE:FUNCTION, which prices each job; or cost_plus,"
+        " truthful or underbid. [from config.toml]",
+    ),
 ]
 PerSecondOption = Annotated[
     float | None,
@@ -269,15 +273,21 @@ def serve(
     _check_option_combinations(kind, name, tool, judge, verification if tolerance is None else None)
     sample_input = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
+
+    from node.features.tasks.offers.commands.price import read_price_option
+
+    price_terms, price_function = read_price_option(price)
     open_client(home).close()  # fail early if the node is not running
-    terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, "price": price}
+    terms: dict[str, Any] = {"name": name, "version": version, "answers": answers, **price_terms}
     terms |= {"specification": specification, "jobs": jobs or (_JOBS_MAX if dask else 1)}
     terms = _complete_terms(terms | {"per_second": per_second}, verification, tolerance, buyers)
 
     from node.features.tasks.offers.commands.program import parse_file_command
 
     file_command = parse_file_command(command, param or [])
-    source = _ProgramOptions(kind, target, judge, tool, dask, limit or [], file_command, sample)
+    source = _ProgramOptions(
+        kind, target, judge, tool, dask, limit or [], file_command, sample, price_function
+    )
     summary = _offer(open_home(home), source, terms, sample_input, json)
     return show(summary, json, list)  # no lines of text: only --json prints the summary
 
@@ -363,6 +373,7 @@ class _ProgramOptions(NamedTuple):
     limits: list[str]
     command: FileCommand | None = None
     sample: Path | None = None
+    price: PriceFunction | None = None
 
 
 def _offer(
@@ -378,7 +389,7 @@ def _offer(
         try_program,
     )
 
-    kind, target, judge, tool, dask, limits, command, sample_path = source
+    kind, target, judge, tool, dask, limits, command, sample_path, price = source
     if command and (dask or judge or terms["answers"]):
         raise typer.BadParameter("a command with files takes no --dask, --judge or --answers")
     limit_overrides = parse_limit_overrides(home, kind, limits)
@@ -423,7 +434,8 @@ def _offer(
             digest = program.tried[0].output if verification in (None, "exact") else None
             cluster.admit_workers(sample, digest)
         count_capacity = None if cluster is None else cluster.count_capacity
-        return lend(home, program, terms | {"verification": verification}, as_json, count_capacity)
+        terms |= {"verification": verification}
+        return lend(home, program, terms, as_json, count_capacity, price)
 
 
 def _check_dask(kind: str, address: str | None) -> None:
