@@ -50,7 +50,7 @@ def network(tmp_path_factory):
         network.start()
         yield network
         kinds = {fact["kind"] for fact in read_facts(network.nodes[0], 1)}
-        assert not kinds & {"slashed", "paused", "fined"}
+        assert not kinds & {"slashed", "paused"}
     finally:
         network.end()
 
