@@ -48,12 +48,15 @@ class JobToPrice:
 
 
 PriceFunction = Callable[[JobToPrice], float | None]
+"""A function that gets a job and returns its price in credits, or None to pass.
+[Offers in detail](offers.md#prices-that-your-code-sets) lists the job's fields."""
 
 
 def read_job(values: dict[str, Any]) -> JobToPrice:
     """Build a job from its JSON object. Fields that a newer node has added are ignored."""
     known = {field.name: values[field.name] for field in fields(JobToPrice)}
-    return JobToPrice(**known | {"recent_prices": tuple(known["recent_prices"])})
+    known["recent_prices"] = tuple(known["recent_prices"])
+    return JobToPrice(**known)
 
 
 def make_price_reply(decide: Callable[[], object]) -> bytes:

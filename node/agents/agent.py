@@ -168,7 +168,7 @@ class Agent(Woken):
         node.executor.health.on_change.append(lambda: self._news.set())
 
     def on_executed(self, executed: Executed) -> None:
-        self._own_bids.note_awards(executed)
+        self._own_bids.on_executed(executed)
         if (
             self._seen is None
             or self._place.chain.state.books.auctions

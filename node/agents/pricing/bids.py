@@ -79,7 +79,7 @@ class OwnBids:
             self.undecided.discard(key)
         self._wake()
 
-    def note_awards(self, executed: Executed) -> None:
+    def on_executed(self, executed: Executed) -> None:
         """Show each pricer the awards of its name and version, whatever their descriptions."""
         state = self._place.chain.state
         me = self._place.node.key.public

@@ -1,7 +1,6 @@
 """The two ways to reach the owner's code for a price: in its program, or in a worker process."""
 
 import sys
-import tempfile
 from dataclasses import asdict
 from pathlib import Path
 from secrets import token_hex
@@ -17,6 +16,7 @@ from econode.selling.calling import RunFailed
 from econode.selling.pricing import JobToPrice
 from econode.selling.serving import PRICE_PATH
 from identity.schema import U63
+from node.home.folder import SCRATCH_NAME
 from node.work.limits import Limits
 from node.work.services import call_service
 from node.work.worker_process import WorkerEnded, WorkerProcess
@@ -44,7 +44,7 @@ class Source(Protocol):
     description: str
 
     async def run(self, folder: Path, limits: Limits) -> None:
-        """Keep the code ready until cancelled. `folder` holds config.toml."""
+        """Keep the code ready until cancelled. `folder` is the node's home."""
 
     async def wait_loaded(self) -> None:
         """Wait until the code is ready, or has failed to load."""
@@ -100,7 +100,7 @@ class StrategySource:
     async def _run_process(self, folder: Path, limits: Limits) -> None:
         path = (str(Path(node.__file__).parents[1]), str(folder.absolute()), *sys.path)
         process = await WorkerProcess.start(
-            Path(tempfile.gettempdir(), f"econode-strategy-{token_hex(8)}"),
+            folder.absolute() / SCRATCH_NAME / token_hex(8),
             asdict(limits),
             sys_path=[str(Path(entry).absolute()) for entry in path],
             bounds_addresses=False,

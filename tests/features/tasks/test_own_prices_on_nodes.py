@@ -141,6 +141,15 @@ def test_the_guides_function_prices_a_first_task_and_a_call(network, buyer):
     assert (second.recent_prices, second.won_last, second.last_bid) == ((9,), True, 9)
 
 
+def test_a_packs_bid_is_the_price_of_one_input_times_their_number(network, buyer):
+    seen = []
+    with selling(network, "packed", lambda job: seen.append(job) or 5):
+        outcomes = list(buyer.map("packed", ["x"] * 100))
+    tasks = {outcome.result.task.partition(".")[0] for outcome in outcomes}
+    assert sum(buyer.task(task)["price"] for task in tasks) == 500
+    assert max(job.items for job in seen) > 1
+
+
 def test_the_default_budget_covers_a_high_price_that_never_repeats(network, buyer):
     prices = itertools.count(700)
     with selling(network, "dear", lambda job: next(prices) if job.kind == "task" else None):

@@ -270,7 +270,8 @@ class OfferService:
         me = self._node.key.public
         limits = loan.limits or self._limits
         pricer = self._offers.pricers.get(id_)
-        warnings = (self._node.services[Samples].warnings.get(id_), pricer and pricer.get_warning())
+        sample_warning = self._node.services[Samples].warnings.get(id_)
+        warnings = (sample_warning, pricer.get_warning() if pricer else None)
         return schemas.Offer(
             name=loan.spec.name,
             version=loan.spec.version,
