@@ -21,6 +21,8 @@ SALES_MAX = 20
 """The number of recent winning prices that the owner's code sees."""
 DEMAND_MS = 12_000
 """How long a request for a quote shows that its buyer is calling. A busy buyer asks every 10 s."""
+LOSS_MS = 3_000
+"""A request for a quote that brings no call in this time counts as lost."""
 POSTS_BURST_MAX, POST_INTERVAL_MS = 60, 30_000
 """A changed ask is published at once POSTS_BURST_MAX times, and then once in POST_INTERVAL_MS."""
 
@@ -92,12 +94,17 @@ class CallRounds:
         self._lost_at_ms: int | None = None
         """The time at which a request for a quote counts as lost, unless a call comes first."""
         self._has_sold = False
+        self._rival_at_start: int | None = None
         self._rival_at_sale: int | None = None
+
+    def note_idle(self, rival: int | None) -> None:
+        """Note the lowest price of a rival at a time without demand."""
+        self._rival_at_start = rival
 
     def note_request(self, now_ms: int) -> None:
         """Note that a buyer has asked for a quote."""
         self._demand_until_ms = now_ms + DEMAND_MS
-        self._lost_at_ms = self._lost_at_ms or now_ms + DEMAND_MS // 2
+        self._lost_at_ms = self._lost_at_ms or now_ms + LOSS_MS
 
     def note_call(self, now_ms: int) -> None:
         self._demand_until_ms = now_ms + DEMAND_MS
@@ -116,10 +123,11 @@ class CallRounds:
         may know that rival to be bad.
         """
         has_sold, self._has_sold = self._has_sold, False
+        rival_at_start, self._rival_at_start = self._rival_at_start, rival
         if quote is None:
             self._lost_at_ms = None
         elif has_sold:
-            self._rival_at_sale = rival
+            self._rival_at_sale = rival_at_start  # a later cut may have ended the calls
             self.sales.add(quote, quote, has_won=True)
         elif rival is not None and rival <= quote and rival != self._rival_at_sale:
             self._lost_at_ms = None

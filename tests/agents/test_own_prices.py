@@ -86,10 +86,20 @@ def test_a_request_without_a_call_is_lost_once():
 
 def test_a_cheap_rival_that_buyers_shun_wins_no_round_until_its_price_changes():
     rounds = CallRounds()
+    rounds.note_idle(2)
     rounds.note_call(0)
     for now_ms, rival in ((1_000, 2), (2_000, 2), (3_000, 1)):
         rounds.close_round(30, rival, now_ms)
     assert rounds.sales.prices == (30, 1)
+
+
+def test_a_sale_just_before_a_rivals_cut_does_not_hide_the_loss():
+    rounds = CallRounds()
+    rounds.note_idle(40)
+    rounds.note_call(0)
+    for now_ms in (1_000, 2_000):
+        rounds.close_round(30, 25, now_ms)
+    assert rounds.sales.prices == (30, 25)
 
 
 def test_an_ask_that_keeps_changing_is_published_rarely():

@@ -71,6 +71,8 @@ class Quoting:
         pricer.rival = min(self._list_rival_asks(pricer), default=None)
         if pricer.calls.has_demand(read_trio_ms()):
             pricer.calls.close_round(pricer.quote, pricer.rival, read_trio_ms())
+        else:
+            pricer.calls.note_idle(pricer.rival)
         sales = pricer.calls.sales if pricer.calls.sales.prices else pricer.tasks
         load = self._node.executor.get_load(pricer.spec.id)
         job = pricer.describe_job(sales, load, CEILING_MIN, pricer.cost.base)

@@ -84,13 +84,13 @@ def pay_task(buyer, name, data="x", **options):
 
 
 def undercut(cost, seen):
-    """Starts at three times the cost, keeps a price that wins, and else goes a fifth lower."""
+    """Starts at three times the cost, keeps a price that wins, and else goes a quarter lower."""
 
     def bid(job):
         seen.append(job)
         if not job.recent_prices:
             return 3 * cost
-        return job.last_bid if job.won_last else max(cost, job.last_price * 4 // 5)
+        return job.last_bid if job.won_last else max(cost, job.last_price * 3 // 4)
 
     return bid
 
@@ -103,7 +103,7 @@ def is_near_second_cost(price):
 def test_competition_brings_tasks_near_the_second_lowest_cost(network, buyer, mechanism):
     name = mechanism.replace("_", "-")
     with selling(network, name, *(undercut(cost, []) for cost in COSTS)):
-        prices = [pay_task(buyer, name, mechanism=mechanism, **JUDGING) for _ in range(8)]
+        prices = [pay_task(buyer, name, mechanism=mechanism, **JUDGING) for _ in range(10)]
     assert prices[0] >= 3 * COSTS[0]
     assert all(map(is_near_second_cost, prices[-3:])), prices
 
@@ -144,9 +144,9 @@ def test_the_guides_function_prices_a_first_task_and_a_call(network, buyer):
 def test_a_packs_bid_is_the_price_of_one_input_times_their_number(network, buyer):
     seen = []
     with selling(network, "packed", lambda job: seen.append(job) or 5):
-        outcomes = list(buyer.map("packed", ["x"] * 100))
+        outcomes = list(buyer.map("packed", [str(n) for n in range(300)]))
     tasks = {outcome.result.task.partition(".")[0] for outcome in outcomes}
-    assert sum(buyer.task(task)["price"] for task in tasks) == 500
+    assert sum(buyer.task(task)["price"] for task in tasks) == 5 * 300
     assert max(job.items for job in seen) > 1
 
 
