@@ -238,6 +238,7 @@ class Simulation:
         wares = services.share(Wares.__new__(Wares))
         wares.find = lambda *_: self._models.get(name, "it sells nothing")
         wares.models, wares.is_timed = {MODEL: Model}, lambda id_: id_ != MODEL
+        wares._offers = SimpleNamespace(pricers={}, on_quote=[])
         wares._stored = services.list_of(StoredWare)
         wares.describe_capacity = lambda _, slots, calls: messages.Capacity(
             max(0, slots - calls), max(0, calls - slots), 0

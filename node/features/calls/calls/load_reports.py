@@ -30,6 +30,7 @@ class LoadReports:
         self._send_quote = send_quote
         self._subscriptions: dict[tuple[bytes, bytes], _Subscription] = {}
         self._changed = trio.Event()
+        wares.watch_own_quotes(self.note_change)
 
     def subscribe(self, buyer: bytes, quote: Quote) -> None:
         """Note a buyer's request, which got `quote`."""

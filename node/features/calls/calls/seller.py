@@ -14,7 +14,6 @@ from econode.formats.direct_packs import read_head
 from econode.formats.pack_format import InvalidPack
 from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import compute_peer_id
-from node.agents.offers import Offers
 from node.features.calls.calls.billing import UNSIGNED_MS_MAX, Billing
 from node.features.calls.calls.debts import Debts
 from node.features.calls.calls.load_reports import LoadReports
@@ -76,7 +75,6 @@ class Seller:
         self._upkeep = Upkeep(self._runs, self.billing, self._has_queue)
         self.stored_calls = StoredCalls(self.customers, self._runs, self.billing)
         self.load_reports = LoadReports(self._wares, self._send_quote)
-        node.services[Offers].on_quote.append(self.load_reports.note_change)
         self._is_running = self._is_stopping = False
 
     async def load(self) -> None:

@@ -277,6 +277,10 @@ class Wares:
         pricer.calls.note_request(read_trio_ms())
         return True
 
+    def watch_own_quotes(self, listener: Callable[[], None]) -> None:
+        """Call `listener` whenever the owner's code has changed a quote."""
+        self._offers.on_quote.append(listener)
+
     def has_pricer(self, capability: bytes) -> bool:
         return capability in self._offers.pricers
 
