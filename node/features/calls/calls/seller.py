@@ -517,7 +517,7 @@ class Seller:
         A buyer of release 0.7.0 may name the rates of one core for any pack."""
         if stored := self._wares.find_stored(run.capability):
             return stored.accepts_rates(run.customer.buyer, ware.rates, run.rates, data)
-        if run.rates == ware.rates:
+        if run.rates == ware.rates or self._wares.has_just_quoted(run.capability, run.rates):
             return True
         try:
             cores = read_head(data).cores if self._wares.is_timed(run.capability) else 1
