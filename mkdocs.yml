@@ -100,6 +100,7 @@ nav:
           - reference/git.md
           - reference/container.md
           - reference/offers.md
+          - reference/ranking.md
           - reference/agents.md
       - Memory:
           - reference/memory.md

@@ -60,6 +60,8 @@ SECTIONS = {
         "econode.CommandFailed",
         "econode.TaskFailed",
         "econode.InputRejected",
+        "econode.NotAccepted",
+        "econode.BadInput",
         "econode.FunctionFailed",
         "econode.NotReproducible",
         "econode.GraphFailed",

@@ -430,8 +430,8 @@ class OpenTask:
         return result
 
     async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
-        body = {"paid_ppm": paid_ppm, "judged": self.judged}
-        await caller.ask_json("POST", f"/v1/tasks/{self.task}/answer", body=body)
+        path = f"/v1/tasks/{self.task}/answer"
+        await caller.ask_json("POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm})
 
     async def _rate_late(self, caller: Caller, numbers: Iterable[int]) -> None:
         """Rate results that were paid before `accept` saw them. An earlier attempt has rated its

@@ -23,7 +23,6 @@ from crdt.facts.votes import (
     Weights,
 )
 from econode.formats.failure_codes import RETRIES_MAX
-from econode.formats.pack_format import PACK_ITEMS_MAX
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer
 from node.schemas.needs import Written, read_avoided, read_needs
@@ -170,12 +169,10 @@ class TaskAnswer(Answer, frozen=True, forbid_unknown_fields=True):
     chooses to pay, in parts per million.
 
     The unpaid credits are destroyed, and 0 rejects the result. The paid share of the results is
-    rated right, and the rest wrong. `judged` is the number of results that the requester has
-    judged, by default all; with 0, a payment in full rates nothing.
+    rated right, and the rest wrong.
     """
 
     paid_ppm: Annotated[int, msgspec.Meta(ge=0, le=1_000_000)] = 1_000_000
-    judged: Annotated[int, msgspec.Meta(ge=0, le=PACK_ITEMS_MAX)] | None = None
 
 
 class TaskScore(Answer, frozen=True):

@@ -35,7 +35,7 @@ from node.features.pooling.partners.standings import StandingView
 from node.features.tasks.history.service import HistoryService
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.tasks.planner import TaskPlanner
-from node.features.tasks.tasks.schemas import TaskLog
+from node.features.tasks.tasks.schemas import Rated, TaskLog
 from node.grants.book import GrantBook
 from node.home.config import Config
 from node.home.config_file import load_config
@@ -357,8 +357,15 @@ class FakeNode(FakeViews):
             raise not_found("task", prefix)
         return found[0]
 
-    async def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
+    async def answer_task(self, prefix: str, paid_ppm: int, judged: int | None) -> service.Task:
         return await self._end_task(prefix, "settled", f"paid {paid_ppm}")
+
+    async def explain_award(self, prefix: str) -> tuple[str, str]:
+        return "it has won the auction", ""
+
+    async def rate_task(self, prefix: str, is_right: bool) -> Rated:
+        task = await self.task(prefix)
+        return Rated(task.id, task.requester, task.capability, +is_right, 1 - is_right, True)
 
     async def cancel_task(self, prefix: str) -> service.Task:
         return await self._end_task(prefix, "cancelled", "")

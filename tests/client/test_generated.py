@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import typing
+from contextlib import nullcontext
 from pathlib import Path
 
 import msgspec
@@ -136,6 +137,7 @@ class Recorder:
     """A `Caller` that ends each call at its first request."""
 
     committee = "main"
+    awaiting = staticmethod(nullcontext)
 
     async def ask_json(self, method, path, *arguments, **keywords):
         raise Sent(method.lower(), path)

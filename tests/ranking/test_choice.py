@@ -260,7 +260,7 @@ def test_answering_bad_input_earns_less_than_rejecting_it():
             if not is_bad:
                 profit += (price - WORK_COST) * (buyer.order(sellers) == b"cheat")
             elif answers_all:
-                is_first = b"cheat" == buyer.choose(sellers, Demand(1, True)).favourite.seller
+                is_first = buyer.choose(sellers, Demand(1, True)).favourite.seller == b"cheat"
                 if is_first or not buyer.ranking.is_bad(b"cheat", sellers, Demand(1, True)):
                     buyer.rate(b"cheat", False)
                     profit += price

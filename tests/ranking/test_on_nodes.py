@@ -1,6 +1,10 @@
 """Ratings choose the sellers of tasks and calls, on a network made by `up` and `join`."""
 
+import os
+import re
 import signal
+import subprocess
+import sys
 import warnings
 from collections import Counter
 
@@ -11,6 +15,7 @@ import econode
 from devnet.processes import stop_all
 from econode.gateways.mcp_server import Tools
 from tests.ranking.conftest import BUYER
+from tests.system.network import ROOT
 from tests.waiting import wait_until
 
 both_ways = pytest.mark.parametrize("way", ["run", "call"])
@@ -69,9 +74,8 @@ def test_a_refused_liar_loses_the_work(bazaar, node, way, doc):
     rows = bazaar.list_sellers(name)
     assert rows["bob"]["record"] == "0 right, 2 wrong, 1 not rated for you"
     assert (rows["cy"]["price"], rows["cy"]["share_ppm"]) == (11, 1_000_000 * 11 // 14)
-    assert node.ask("GET", "/v1/stake", params={"account": ids["bob"]})["accounts"][0][
-        "bonded"
-    ] == (1_000)
+    (liar,) = node.ask("GET", "/v1/stake", params={"account": ids["bob"]})["accounts"]
+    assert liar["bonded"] == 1_000
 
 
 @both_ways
@@ -276,3 +280,26 @@ def test_wrong_calls_earn_no_reputation(bazaar, node):
     for call in [node.call("fame", "a") for _ in range(5)]:
         node.rate(call, False)
     assert count_delivered() == before
+
+
+def test_the_guides_programs_run_as_printed(bazaar, tmp_path):
+    guide = (ROOT / "docs" / "selling.md").read_text()
+    blocks = dict(re.findall(r'```python title="(\w+)\.py"\n(.*?)```', guide, re.DOTALL))
+    seller = tmp_path / "seller.py"
+    seller.write_text(blocks["pricing"] + blocks["seller"].replace("price=6", "price=my_bid"))
+
+    def start(name, *words):
+        environment = os.environ | {"ECONODE_HOME": str(bazaar.lab.folder / name)}
+        command = [sys.executable, *words]
+        return subprocess.Popen(command, env=environment, stdout=subprocess.PIPE, text=True)
+
+    with start("bob", seller) as selling:
+        try:
+            bazaar.lab.wait_offer(BUYER, "add", bazaar.ids["bob"])
+            with start(BUYER, "-c", blocks["buyer"]) as buying:
+                printed = buying.stdout.read()
+        finally:
+            selling.send_signal(signal.SIGINT)
+    assert (buying.returncode, selling.returncode) == (0, 0)
+    assert re.match(r"5 for \d+ credits: it is the only seller", printed)
+    assert bazaar.read_counts("add") == {"bob": (2, 0)}

@@ -225,6 +225,7 @@ def work(w: Walk) -> None:
     task, *_ = w.ask("POST /v1/tasks", {"tasks": tasks}, "task_opened", times=count)["tasks"]
     w.wait("a result", f"/v1/tasks/{task}", lambda found: found["state"] == "delivered")
     w.ask("POST /v1/tasks/{prefix}/answer", {}, "work_answered", at=task)
+    w.ask("POST /v1/ratings", {"result": task, "right": True})
     proof = wait_until(lambda: read(w.me, f"/v1/tasks/{task}", proof=1), "a proof")
     w.ask("POST /v1/proofs/verify", base64.b64decode(proof["proof"]))
     slow = {"tasks": [{"capability": "summary", "input": w.me.client.put_blob(b"slow").digest}]}

@@ -55,6 +55,7 @@ OUTSIDE_THE_SCHEMA = {
         "protocols.light.Anchor",
         "protocols.pbft.slot.PreparedRow",
         "protocols.pbft.view_change.ViewRow",
+        "protocols.ranking.records.",
         "protocols.step.Step",
     ),
 }

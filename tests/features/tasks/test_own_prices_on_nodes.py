@@ -11,8 +11,8 @@ from node.home.config import Capability
 from tests.system.lossy import read_facts
 from tests.system.network import Network, wait_until
 
-JUDGING = {}
-"""The buyer's options in the two tests of competition, such as `accept`."""
+JUDGING = {"accept": bool}
+"""The buyer's options in the two tests of competition: its verdicts are on."""
 COSTS = (20, 40)
 STRATEGIES = """\
 import time

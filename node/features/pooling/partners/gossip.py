@@ -7,15 +7,18 @@ from identity.keys import compute_peer_id
 from node.features.pooling.partners.schemas import GossipedLog
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
-from protocols.agents.price_list import PRICES
+from protocols.agents.price_list import ASKS, PRICES
 from protocols.calls.listing import LISTING
 from protocols.calls.model_list import MODELS
+from protocols.ranking.reports import REPORTS_ADDRESS
 
 LOGS_SHOWN_MAX = 32
 _TOPICS = {
     SUMMARY_ADDRESS: "ratings of sellers",
+    REPORTS_ADDRESS: "ratings of answers",
     LISTING: "offers",
     PRICES: "prices",
+    ASKS: "asking prices",
     MODELS: "models",
 }
 

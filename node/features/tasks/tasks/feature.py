@@ -9,7 +9,6 @@ from node.features.tasks.tasks.follow_ups import FollowUps
 from node.features.tasks.tasks.handlers import TaskHandlers
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.key_giver import KeyGiver
-from node.features.tasks.tasks.latest_bids import LatestBids
 from node.features.tasks.tasks.planner import TaskPlanner
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.run_times import RunTimes
@@ -30,7 +29,6 @@ FEATURE = Feature(
         Teller,
         RunTimes,
         Hurrier,
-        LatestBids,
         TaskSubmitter,
         FollowUps,
         TaskPlanner,

@@ -24,7 +24,6 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.consensus.listeners import Woken
 from node.features.tasks.jobs.service import Jobs
-from node.features.tasks.tasks.latest_bids import LatestBids
 from node.features.tasks.tasks.shortlists import Substitution
 from node.features.tasks.tasks.submitter import TaskSubmitter
 from node.grants import purse
@@ -167,9 +166,6 @@ class FollowUps(Woken):
 
     async def _order_again(self, row: TaskRow, purchase: RatedPurchase, order: OpenOrder) -> None:
         """Open the task's successor, if it is to have one. Raises Problem."""
-        if find_failure_code(row) == failure_codes.NO_BID:
-            bids = self._place.services[LatestBids]
-            bids.note_passed(purchase.capability, order.invited, row.budget // row.items)
         if not order.request or not (planned := await self._plan(row, purchase, order)):
             return
         batch, substitution = planned

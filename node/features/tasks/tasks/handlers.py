@@ -30,6 +30,14 @@ Anywhere = Annotated[
         " buy` allows it."
     ),
 ]
+_Judged = Annotated[
+    int | None,
+    Query(
+        ge=0,
+        description="The number of results that the buyer has judged; by default all. With 0, a"
+        " payment in full rates nothing.",
+    ),
+]
 
 
 class TaskHandlers(Handlers):
@@ -131,13 +139,17 @@ class TaskHandlers(Handlers):
 
     @handles(routes.ANSWER)
     async def _answer(
-        self, request: Request, prefix: TaskName, committee: CommitteeName = MAIN_COMMITTEE
+        self,
+        request: Request,
+        prefix: TaskName,
+        judged: _Judged = None,
+        committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
         body = parse(await request.body(), service.TaskAnswer)
         task_service = await self._locate(committee, prefix)
-        return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm, body.judged))
+        return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm, judged))
 
     @handles(routes.RATE)
     async def _rate(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:

@@ -51,7 +51,8 @@ async def rate_task(place: Place, row: TaskRow, task: Task, *, is_right: bool) -
 async def note_answer(
     place: Place, row: TaskRow, waits: Waits, paid_ppm: int, judged: int | None
 ) -> None:
-    """Rate a delivered task by the buyer's answer, as `TaskAnswer` describes."""
+    """Rate the paid share of a task's `judged` results as right, and the rest as wrong. None stands
+    for all results. With 0, a payment in full rates nothing."""
     if (judged == 0 and paid_ppm == PPM) or row.winner is None:
         return
     judged = min(judged or row.items, row.items)

@@ -295,7 +295,7 @@ class TaskService:
         self, prefix: str, paid_ppm: int, judged: int | None = None
     ) -> service.Task:
         """Accept a delivered result at `paid_ppm` of its price, and return the task. `judged` is
-        as in `TaskAnswer`. Raises Problem."""
+        as for `note_answer`. Raises Problem."""
         row, task = await self._find_own_task(prefix)
         if paid_ppm and row.items > 1 and row.output and task.executor in task.works:
             await self._items.check_delivery(row, task.works[task.executor].pack)

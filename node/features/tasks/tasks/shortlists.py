@@ -5,29 +5,25 @@ has the task avoid the sellers of that id whose records are worse.
 """
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import NamedTuple
 
 import msgspec
 
 from crdt.facts.resources import AVOIDED_MAX
 from crdt.facts.tasks import Mechanism
-from econode.formats.pack_format import compute_item_bytes
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
-from node.features.tasks.tasks.capability_names import Chosen
-from node.features.tasks.tasks.latest_bids import LatestBids
 from node.features.tasks.tasks.specs import Offering, add_run_time
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
 from node.services.ranking import words
-from node.services.ranking.book import RatingBook, get_grant_id, make_demand
-from node.services.ranking.store import OpenOrder, RatedPurchase
-from protocols.agents.quotes import compute_ceiling
+from node.services.ranking.book import RatingBook, make_demand
+from protocols.agents.quotes import UNKNOWN_ASK, compute_ceiling
 from protocols.agents.strategies import compute_ask
-from protocols.calls.rates import MICRO
+from protocols.calls.rates import MICRO, round_up
 from protocols.economy.checking import WAYS
 from protocols.ranking.choice import Choice, Demand, Estimate
 
@@ -58,16 +54,25 @@ class TaskSketch(NamedTuple):
         return make_demand(self.items, self.options.will_judge, self.options.wrong_cost)
 
 
+class _Ask(NamedTuple):
+    """A seller's price for one input, in millionths of a credit. One that `is_binding` is the most
+    that the seller may bid."""
+
+    offering: Offering
+    price: int
+    is_binding: bool
+
+
 @dataclass(frozen=True, slots=True)
 class Shortlist:
     """The sellers that may bid for one task. There is no `choice` where the auction alone decides.
 
-    `budget` is set if the favourite has yet to show that it matches a rival's price.
+    `price_max` limits the budget for one input, in credits.
     """
 
     offering: Offering
     choice: Choice | None = None
-    budget: int | None = None
+    price_max: int | None = None
 
     @property
     def mechanism(self) -> Mechanism | None:
@@ -93,69 +98,70 @@ def make_shortlist(
     is_ranked = WAYS[first.verification].is_unchecked and first.name not in FUNCTION_CAPABILITIES
     if not (is_ranked and place.committee.rules.drawn_bidders):
         return Shortlist(offerings[0])
-    asks, homes = {}, {}
+    asks = _collect_asks(place, offerings, sketch)
+    if not (prices := _select_affordable(place, first.name, asks, sketch)):
+        return Shortlist(offerings[0])
+    choice = place.services[RatingBook].rank(first.name).choose(prices, sketch.demand)
+    if len(offerings) > 1 and loads is not None:
+        choice = _spread(place, choice, asks, loads)
+    ask = asks[choice.favourite.seller]
+    offering = _narrow(place, ask.offering, choice, is_strict=sketch.substitution is not None)
+    # No auction holds a moving price to those of other ids, so the budget must.
+    rivals = [x.price for x in choice.invited if asks[x.seller].offering is not ask.offering]
+    if ask.is_binding or not rivals:
+        return Shortlist(offering, choice)
+    return Shortlist(offering, choice, max(1, round_up(max(ask.price, min(rivals)))))
+
+
+def _collect_asks(
+    place: Place, offerings: Sequence[Offering], sketch: TaskSketch
+) -> dict[bytes, _Ask]:
+    """Each seller's ask. Paused sellers are listed only if there are no others."""
+    asks, size = {}, sketch.item_bytes
     for offering in offerings:
-        for seller, ask in _list_asks(place, offering, sketch):
-            asks[seller], homes[seller] = ask, offering
+        terms = add_run_time(place, offering, size, sketch.run_us)
+        for seller in offering.supply.with_flat_prices(size, terms).sellers:
+            price = compute_ask(seller.cost, size, terms.lease_ms) if seller.cost else seller.hint
+            is_binding = seller.cost is not None and not seller.is_moving
+            asks[seller.key] = _Ask(offering, (price or UNKNOWN_ASK) * MICRO, is_binding)
     agents = place.chain.state.books.agents
-    asks = {key: ask for key, ask in asks.items() if not agents[key].paused} or asks
-    lowest = min((ask for ask in asks.values() if ask is not None), default=MICRO)
-    # A price that is not known may be the lowest.
-    prices = {key: lowest - 1 if ask is None else ask for key, ask in asks.items()}
-    ranking = place.services[RatingBook].rank(first.name)
+    return {key: ask for key, ask in asks.items() if not agents[key].paused} or asks
+
+
+def _select_affordable(
+    place: Place, capability: str, asks: Mapping[bytes, _Ask], sketch: TaskSketch
+) -> dict[bytes, int]:
+    """The prices of the sellers within the budget. If there are none, those of all sellers, so
+    that the buyer learns why the task fails. Raises Problem if a substitution finds none."""
     limit = sketch.budget or compute_ceiling(place.chain.state, place.node.key.public, None)
     if sketch.substitution is not None:
         limit = min(limit, sketch.substitution.price_max or limit)
+    prices = {key: ask.price for key, ask in asks.items()}
     affordable = {key: price for key, price in prices.items() if price <= limit * MICRO}
-    if sketch.substitution is not None:
-        good = (key for key in affordable if not ranking.is_bad(key, prices, sketch.demand))
-        if not (prices := {key: affordable[key] for key in good}):
-            raise Problem("no-seller", "no other good seller is within the budget", status=409)
-    elif not prices:
-        return Shortlist(offerings[0])
-    else:
-        prices = affordable or prices
-    choice = ranking.choose(prices, sketch.demand)
-    if len(offerings) > 1 and loads is not None:
-        choice = _spread(place, choice, homes, loads)
-    favourite = choice.favourite.seller
-    offering = _narrow(place, homes[favourite], choice, is_strict=sketch.substitution is not None)
-    has_to_match = asks[favourite] is None and any(
-        asks[each.seller] == lowest and homes[each.seller] is not homes[favourite]
-        for each in choice.invited
-    )
-    return Shortlist(offering, choice, max(1, lowest // MICRO) if has_to_match else None)
-
-
-def _list_asks(
-    place: Place, offering: Offering, sketch: TaskSketch
-) -> Iterator[tuple[bytes, int | None]]:
-    """Each seller's price for one input, in millionths of a credit; None if it is not known."""
-    bids, chosen = place.services[LatestBids], offering.chosen
-    terms = add_run_time(place, offering, sketch.item_bytes, sketch.run_us)
-    for seller in offering.supply.with_flat_prices(sketch.item_bytes, terms).sellers:
-        if bids.has_moving_price(chosen.id, seller.key):
-            ask = bids.find(chosen.name, seller.key)
-        elif seller.cost is not None:
-            ask = compute_ask(seller.cost, sketch.item_bytes, terms.lease_ms)
-        else:
-            ask = seller.hint or None
-        yield seller.key, None if ask is None else ask * MICRO
+    if sketch.substitution is None:
+        return affordable or prices
+    is_bad = partial(place.services[RatingBook].rank(capability).is_bad, rivals=asks)
+    good = {key: x for key, x in affordable.items() if not is_bad(key, demand=sketch.demand)}
+    if not good:
+        raise Problem("no-seller", "no other good seller is within the budget", status=409)
+    return good
 
 
 def _spread(
-    place: Place, choice: Choice, homes: Mapping[bytes, Offering], loads: Counter[bytes]
+    place: Place, choice: Choice, asks: Mapping[bytes, _Ask], loads: Counter[bytes]
 ) -> Choice:
     """Pass a task on from a busy favourite to an invited seller of another id, which no auction
     can do. As with a default budget, that seller may ask half as much again."""
     agents, favourite = place.chain.state.books.agents, choice.favourite
 
     def count_waves(each: Estimate) -> int:
-        return loads[each.seller] // agents[each.seller].slots.get(homes[each.seller].chosen.id, 1)
+        return loads[each.seller] // agents[each.seller].slots.get(
+            asks[each.seller].offering.chosen.id, 1
+        )
 
     similar = (each for each in choice.invited if 2 * each.price <= 3 * favourite.price)
     best = min(similar, key=lambda x: (count_waves(x), x.price, x is not favourite))
-    is_passed_on = homes[best.seller] is not homes[favourite.seller]
+    is_passed_on = asks[best.seller].offering is not asks[favourite.seller].offering
     return replace(choice, favourite=best, reason="free") if is_passed_on else choice
 
 
@@ -176,98 +182,3 @@ def _narrow(place: Place, offering: Offering, choice: Choice, *, is_strict: bool
         terms = msgspec.structs.replace(terms, avoid=tuple(sorted(avoided)))
     sellers = [seller for seller in supply.sellers if seller.key in invited]
     return Offering(chosen, replace(supply, sellers=sellers), terms)
-
-
-class Shortlister:
-    """Chooses the sellers for the tasks of one request, and lists the opened tasks for ratings."""
-
-    def __init__(self, place: Place, batch: TaskBatch, substitution: Substitution | None) -> None:
-        self._place = place
-        self._batch = batch
-        self._substitution = substitution
-        self._book = place.services[RatingBook]
-        self._loads = Counter(each.favourite for each in self._book.open_tasks.values())
-        self._shortlists: list[Shortlist] = []
-        self._take_backs: list[Callable[[], None]] = []
-        self.ahead: int | None = None
-        """The most inputs that the request's job should have under way."""
-
-    def narrow(self, task: TaskRequest, offerings: list[Offering]) -> tuple[Offering, TaskBatch]:
-        batch, items = self._batch, task.items or 1
-        size = self._place.node.blobs.store.store.size(bytes.fromhex(task.input))
-        sketch = TaskSketch(
-            batch.options,
-            batch.budget,
-            compute_item_bytes(size, items),
-            items,
-            task.run_us or 0,
-            self._substitution,
-        )
-        shortlist = make_shortlist(self._place, offerings, sketch, self._loads)
-        if shortlist.choice is not None:
-            self._loads[shortlist.choice.favourite.seller] += 1
-        self._shortlists.append(shortlist)
-        self._take_backs.append(self._count_choice(shortlist, sketch.demand))
-        options = batch.options
-        if options.mechanism is None and shortlist.mechanism:
-            options = msgspec.structs.replace(options, mechanism=shortlist.mechanism)
-        budget = shortlist.budget or batch.budget
-        return shortlist.offering, msgspec.structs.replace(batch, options=options, budget=budget)
-
-    def list_chosen(self) -> list[Chosen]:
-        return [shortlist.offering.chosen for shortlist in self._shortlists]
-
-    def count_allowed(self) -> int:
-        """The number of the request's first tasks that may be opened before any is judged."""
-        room = self.ahead
-        for count, task in enumerate(self._batch.tasks):
-            if room is not None and (room := room - (task.items or 1)) < 0:
-                return max(1, count)
-        return len(self._batch.tasks)
-
-    def note_opened(self, ids: Sequence[str]) -> None:
-        """List the first tasks of the request, which were opened with these ids."""
-        del self._take_backs[: len(ids)]
-        for id_, task, shortlist in zip(ids, self._batch.tasks, self._shortlists, strict=False):
-            if shortlist.offering.chosen.name not in FUNCTION_CAPABILITIES:
-                self._book.put(id_, self._describe(task, shortlist))
-
-    def forget_unopened(self) -> None:
-        """Take back the trials that were meant for tasks which were not opened."""
-        while self._take_backs:
-            self._take_backs.pop()()
-
-    def _count_choice(self, shortlist: Shortlist, demand: Demand) -> Callable[[], None]:
-        batch, choice = self._batch, shortlist.choice
-        if choice is None or not choice.is_judging:
-            return lambda: None
-        ranking = self._book.rank_for_order(shortlist.offering.chosen.name)
-        is_paced = batch.paced and batch.run and not batch.options.pool
-        if self.ahead is None and is_paced and demand.will_judge and choice.is_by_records:
-            self.ahead = ranking.count_ahead(choice)
-        return ranking.note_chosen(choice.favourite, choice, demand)
-
-    def _describe(self, task: TaskRequest, shortlist: Shortlist) -> RatedPurchase:
-        name, choice = shortlist.offering.chosen.name, shortlist.choice
-        order = OpenOrder(committee=self._place.id)
-        purchase = RatedPurchase(
-            capability=name, grant=get_grant_id(), why=shortlist.why, order=order
-        )
-        if self._substitution is not None:
-            purchase.rejecter = self._substitution.rejecter
-        if choice is None:
-            return purchase
-        purchase.favourite = choice.favourite.seller
-        purchase.warning = words.warn_of_choice(choice, name)
-        rivals: list[Estimate] = [*choice.invited, *choice.passed_over]
-        bidders = {seller.key for seller in shortlist.offering.supply.sellers}
-        order.invited = tuple(bidders)
-        order.substitutes = tuple(x.seller for x in rivals if not (x.is_bad or x.seller in bidders))
-        purchase.has_rivals = any(x is not choice.favourite and not x.is_bad for x in rivals)
-        if purchase.has_rivals:
-            options = msgspec.structs.replace(self._batch.options, pool=0)
-            alone = msgspec.structs.replace(
-                self._batch, tasks=(task,), options=options, paced=False
-            )
-            order.request = msgspec.json.encode(alone)
-        return purchase

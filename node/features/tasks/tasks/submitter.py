@@ -18,7 +18,8 @@ from node.features.tasks.tasks.pacing import (
     take_affordable,
     take_reservable,
 )
-from node.features.tasks.tasks.shortlists import Shortlister, Substitution
+from node.features.tasks.tasks.shortlister import Shortlister
+from node.features.tasks.tasks.shortlists import Substitution
 from node.features.tasks.tasks.specs import list_budget_notes, list_notes, make_specs
 from node.features.tasks.tasks.versions import find_meaning, list_capability_names, pin_versions
 from node.place import Place
@@ -70,7 +71,8 @@ class TaskSubmitter:
     ) -> service.TasksSubmitted:
         notes = list_notes(self._place, batch)
         specs = await make_specs(self._place, batch, narrow=shortlister.narrow)
-        specs = specs[: shortlister.count_allowed()]
+        notes += list_budget_notes(batch, specs)
+        specs = shortlister.limit(specs)
         if batch.reserve_max is not None:
             specs = take_reservable(self._place, specs, batch, batch.reserve_max)
         if not once.is_repeated():
@@ -90,7 +92,6 @@ class TaskSubmitter:
                 limits.append(half_of_unspent_budget - job.reserved_credits)
             specs = add_reserves(self._place, specs, self._promises, limits, batch.options.pool)
         with promise_credits(self._place, specs, self._promises):
-            notes += list_budget_notes(batch, specs)
             is_repeated = once.is_repeated()
             submitted = await self._open_tasks(specs, batch, notes, job, names)
         if not is_repeated:
