@@ -11,7 +11,7 @@ class Node:
     def __init__(self):
         self.log, self.answers = [], 0
 
-    async def ask_json(self, _, path, body=None):
+    async def ask_json(self, _, path, params=None, body=None):
         if path == "/v1/status":
             return {"position": len(self.log)}
         if path.endswith("/answer"):
@@ -25,7 +25,7 @@ class Node:
             yield "event", {"id": "ab", "position": position, "fact": fact}
 
     async def send(self, *_):
-        return SimpleNamespace(content=b"result")
+        return SimpleNamespace(content=b"result", headers={})
 
 
 def test_it_is_answered_once():

@@ -22,7 +22,7 @@ STATUS = {"/v1/status": [(200, {"position": 3})]}
 KINDS = [
     kind
     for _, kind in inspect.getmembers(errors, inspect.isclass)
-    if kind.__module__ == errors.__name__
+    if kind.__module__ == errors.__name__ and issubclass(kind, errors.Error)
 ]
 
 

@@ -17,6 +17,7 @@ def make_sleeper(town, name="m1"):
     agent = Agent.__new__(Agent)
     agent._place = SimpleNamespace(chain=town, account=[])
     agent._node = SimpleNamespace(key=SimpleNamespace(public=town.keys[name]))
+    agent._own_bids = SimpleNamespace(on_executed=lambda _: None)
     agent._news, agent._seen = trio.Event(), agent._snapshot_work()
     return agent
 

@@ -3,6 +3,7 @@
 from contextlib import asynccontextmanager
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 import trio
@@ -122,6 +123,7 @@ async def test_a_paid_copy_stands_for_a_task_that_failed_uncancelled(market, aut
     place.services = {hurrier.Hurrier: market.hurrier}
     service = object.__new__(TaskService)
     service._node, service._place, service._committee = place.node, place, place.id
+    service._follow_ups = SimpleNamespace(find_successor=AsyncMock(return_value=b""))
     assert (await service._find_task(market.first.id.hex())).state == "settled"
 
 
@@ -131,7 +133,7 @@ class Node:
     def __init__(self):
         self.paid = {}
 
-    async def ask_json(self, _, path, body=None):
+    async def ask_json(self, _, path, params=None, body=None):
         if path == "/v1/status":
             return {"position": 1}
         if path.endswith("/answer"):
@@ -144,7 +146,7 @@ class Node:
         yield "", {"id": "copy", "fact": {"kind": "task_ended", "outcome": "settled"}}
 
     async def send(self, _, path, *__):
-        return SimpleNamespace(content=path.split("/")[3].encode())
+        return SimpleNamespace(content=path.split("/")[3].encode(), headers={})
 
 
 def test_a_client_judges_the_copy_of_a_failed_task():

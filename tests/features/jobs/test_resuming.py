@@ -5,6 +5,7 @@ from base64 import b64encode
 from collections import Counter
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import msgspec
 import pytest
@@ -16,7 +17,7 @@ from econode.schemas.jobs import JobOrder, JobTask
 from econode.work import _make_input_digester
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import TaskEntry
-from node.features.tasks.tasks import service
+from node.features.tasks.tasks import submitter
 from node.problem import Problem
 from node.schemas.service import TaskBatch
 from node.schemas.task_options import TaskOptions
@@ -47,6 +48,8 @@ class Node:
                 for id_, x in self.tasks.items()
             ]
             return {"tasks": tasks, "next": None, "outdated": ()}
+        if path == "/v1/ratings":
+            return {}
         return {
             "id": path.split("/")[3],
             "state": "settled",
@@ -58,7 +61,7 @@ class Node:
         self.fetched[id_ := path.split("/")[3]] += 1
         items = self.tasks[id_]
         packed = encode_results([(OUTPUT, x) for x in items]) if len(items) > 1 else items[0]
-        return SimpleNamespace(content=packed)
+        return SimpleNamespace(content=packed, headers={})
 
     async def resume(self, inputs, accept=None):
         ended = work.work_off(self, "copy", inputs, {}, accept, ahead=None, key="job")
@@ -113,7 +116,8 @@ async def test_a_repeated_request_is_admitted_anew_if_its_operation_was_lost(
     async def submit(*_):
         return once.is_repeated()  # which skips the job's budget
 
-    tasks = object.__new__(service.TaskService)
+    monkeypatch.setattr(submitter, "Shortlister", Mock())
+    tasks = object.__new__(submitter.TaskSubmitter)
     tasks._place, tasks._submit = SimpleNamespace(id=b"main"), submit
     tasks._jobs = Jobs(SimpleNamespace(home=SimpleNamespace(path=Path())))
     tasks._jobs.begin(b"job", None, JobOrder(RUN, "job")).record.is_cancelled = True
@@ -121,11 +125,11 @@ async def test_a_repeated_request_is_admitted_anew_if_its_operation_was_lost(
     before = once.ASKED.set(once.Asked(once.Begun(b"main", 1, b""), None))
     try:
         if was_executed:
-            assert await tasks.submit_tasks(TaskBatch((), run=RUN))
+            assert await tasks.submit(TaskBatch((), run=RUN))
         else:
             with pytest.raises(Problem, match="cancelled"):
-                await tasks.submit_tasks(TaskBatch((), run=RUN))
-            assert not await tasks.submit_tasks(TaskBatch(()))
+                await tasks.submit(TaskBatch((), run=RUN))
+            assert not await tasks.submit(TaskBatch(()))
     finally:
         once.ASKED.reset(before)
 
@@ -134,15 +138,15 @@ async def test_a_job_learns_of_an_operation_that_only_the_idempotency_key_had_no
     tmp_path, monkeypatch
 ):
     """The node stopped between the two notes, and then the request came again."""
-    market, tasks = Market(), object.__new__(service.TaskService)
+    market, tasks = Market(), object.__new__(submitter.TaskSubmitter)
     body = market.make_openings(1)[0][1]
     request = SimpleNamespace(operation=Operation(7, body), digest=b"d" * 32, data=b"")
 
     async def recall(*_, **__):
         return SimpleNamespace(request=request, facts=(), position=1)
 
-    monkeypatch.setattr(service, "order", recall)
-    monkeypatch.setattr(service, "replicate_files", recall)
+    monkeypatch.setattr(submitter, "order", recall)
+    monkeypatch.setattr(submitter, "replicate_files", recall)
     monkeypatch.setattr(once, "is_repeated", lambda: True)
     market.get_position, market.place.node.home.path = lambda: 1, tmp_path
     tasks._node, tasks._place = market.place.node, market.place

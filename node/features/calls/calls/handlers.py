@@ -44,6 +44,7 @@ _WrongCost = Annotated[
 _After = Annotated[
     str | None,
     Query(
+        min_length=1,
         max_length=1_024,
         description="The PeerIds, separated by commas, of the sellers whose answers to this input"
         " were refused. The call goes to another one that is not known for wrong answers.",

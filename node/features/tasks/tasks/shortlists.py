@@ -155,9 +155,8 @@ def _spread(
     agents, favourite = place.chain.state.books.agents, choice.favourite
 
     def count_waves(each: Estimate) -> int:
-        return loads[each.seller] // agents[each.seller].slots.get(
-            asks[each.seller].offering.chosen.id, 1
-        )
+        slots = agents[each.seller].slots.get(asks[each.seller].offering.chosen.id, 1)
+        return loads[each.seller] // slots
 
     similar = (each for each in choice.invited if 2 * each.price <= 3 * favourite.price)
     best = min(similar, key=lambda x: (count_waves(x), x.price, x is not favourite))
