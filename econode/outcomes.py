@@ -37,7 +37,7 @@ from econode.formats.pack_format import (
 )
 from econode.jobs.feeder import Item
 from econode.jobs.record import warn
-from econode.selling.calling import BAD_INPUT, make_rejection_code
+from econode.selling.calling import make_rejection_code
 
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 REJECTED = "the input was rejected: "
@@ -133,8 +133,6 @@ class OpenTask:
     """The numbers, within the task, of the results that `accept` refused."""
     judged: int = 0
     """The number of results that `accept` has seen."""
-    doubted: list[Item[Input]] = field(default_factory=list)
-    """The inputs of a pack whose rejections a second seller should confirm."""
     why: str = ""
     is_invalid: bool = False
     """Whether the seller delivered bytes that are not a valid result of this pack."""
@@ -328,12 +326,11 @@ class OpenTask:
 
     async def _unpack(self, caller: Caller) -> tuple[list[Done], list[Item[Input]]]:
         results = await self._fetch_items(caller)
-        reasons, is_doubtful = {}, False
+        reasons = {}
         if any(status not in (OUTPUT, LEFT_OUT) for status, _ in results):
             path = f"/v1/tasks/{self.task}/rejections"
             with suppress(Refused):  # without the reasons, use the rejection codes in the result
-                rejections = await caller.ask_json("GET", path)
-                reasons, is_doubtful = rejections["reasons"], rejections.get("doubtful", False)
+                reasons = (await caller.ask_json("GET", path))["reasons"]
         outcomes = []
         left_out = []
         for index, (item, (status, payload)) in enumerate(zip(self.inputs, results, strict=True)):
@@ -342,9 +339,6 @@ class OpenTask:
             outcome: Result | TaskFailed
             if status == LEFT_OUT:
                 left_out.append(item)
-                continue
-            if status != OUTPUT and is_doubtful and payload != BAD_INPUT.encode():
-                self.doubted.append(item)
                 continue
             if status != OUTPUT:
                 reason = reasons.get(str(index)) or REJECTED + make_rejection_code(

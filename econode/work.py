@@ -269,7 +269,6 @@ async def _collect_outcomes(
         return []
     outcomes, unfinished = await event.fetch_outcomes(feeder.caller, accept)
     feeder.requeue(unfinished)
-    feeder.requeue(event.doubted, alone=True)
     return [outcome for outcome in outcomes if outcome.number >= 0]
 
 

@@ -182,12 +182,12 @@ class Feeder(Generic[T]):
         before."""
         self._is_exhausted = False
 
-    def requeue(self, inputs: Sequence[Item[T]], *, alone: bool = False) -> None:
+    def requeue(self, inputs: Sequence[Item[T]]) -> None:
         """Queue inputs again whose shared task (a pack) was refused or gave them no result. They go
-        into smaller tasks, before any new input; with `alone`, each into its own."""
+        into smaller tasks, before any new input."""
         inputs = [item for item in inputs if item.number >= 0]
         part_size = -(-len(inputs) // RETRY_PARTS)  # rounded up
-        size = 1 if alone or len(inputs) <= TASKS_PER_REQUEST else part_size
+        size = 1 if len(inputs) <= TASKS_PER_REQUEST else part_size
         self._requeued += (inputs[start : start + size] for start in range(0, len(inputs), size))
 
     async def find_capacity(self, inputs_left: int | None = None) -> Capacity | None:

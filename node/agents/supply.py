@@ -45,16 +45,17 @@ async def gather_supply(
     terms: TaskTerms | None = None,
     *,
     only_to_quote: bool = False,
+    deadline: float | None = None,
 ) -> Supply:
     """The capability's sellers and recent prices.
 
-    Waits a moment if too few sellers' prices are known and more are on their way. Reading the
-    recent awards takes a search of all tasks. With `only_to_quote` that is skipped if the sellers'
-    own prices are enough for a quote.
+    Waits a moment, or until `deadline`, if too few sellers' prices are known and more are on their
+    way. Reading the recent awards takes a search of all tasks. With `only_to_quote` that is skipped
+    if the sellers' own prices are enough for a quote.
     """
     directory = place.node.logs.directory
     me = place.node.key.public
-    deadline = trio.current_time() + PRICE_LIST_TIMEOUT_SECONDS
+    deadline = deadline or trio.current_time() + PRICE_LIST_TIMEOUT_SECONDS
     while True:
         await place.refresh_market()
         state = place.chain.state
@@ -130,6 +131,14 @@ def read_seller(state: EconomyState, directory: Directory, key: bytes, capabilit
     is_on_card = card is not None and any(item.id == capability for item in card.capabilities)
     hint = max(card.price_hint, 1) if card is not None and is_on_card else 0
     return Seller(key, state.committee.is_member(key), cost, hint)
+
+
+def is_held_to_price(state: EconomyState, seller: Seller, capability: bytes) -> bool:
+    """Whether the committee refuses bids above the seller's price list. It knows only the quote in
+    the ledger, and a seller may gossip another."""
+    if seller.cost is None or seller.is_moving:
+        return False
+    return _read_ledger_cost(state, seller.key, capability) == replace(seller.cost, second_price=0)
 
 
 def _read_ledger_cost(state: EconomyState, key: bytes, capability: bytes) -> Cost | None:

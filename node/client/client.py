@@ -140,9 +140,9 @@ class NodeClient(HttpClient):
         params = {"state": state, "limit": limit, "cursor": cursor}
         return self.call(tasks_routes.LIST, **params)
 
-    def answer_task(self, prefix: str, paid_ppm: int) -> service.Task:
+    def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> service.Task:
         body = service.TaskAnswer(paid_ppm=paid_ppm)
-        return self.call(tasks_routes.ANSWER, body, prefix=quote(prefix))
+        return self.call(tasks_routes.ANSWER, body, prefix=quote(prefix), judged=judged)
 
     def cancel_task(self, prefix: str) -> service.Task:
         return self.call(tasks_routes.CANCEL, prefix=quote(prefix))

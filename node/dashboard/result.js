@@ -51,7 +51,8 @@ function readLines(bytes, capability) {
 function judge(store, found) {
   const said = h("p", { role: "status" });
   const answer = (paid_ppm) => (event) => attempt(event.target, said, () =>
-    post(`/v1/tasks/${found.id}/answer`, { committee: store.committee }, JSON.stringify({ paid_ppm })));
+    post(`/v1/tasks/${found.id}/answer`, { committee: store.committee, judged: found.items ?? 1 },
+      JSON.stringify({ paid_ppm })));
   return h("div", { "data-keep": true, "data-key": "judge" },
     h("p", {}, `Decide whether to pay the price of ${credits(found.price)}. If you do not answer, it is paid. If ` +
       "you reject the result, the price is burned: nobody gets it."),

@@ -210,8 +210,8 @@ class Ranking:
         last order that was meant for any key of the seller's owner."""
         hearsay = self._hearsay
         family = hearsay.find_family(seller)
-        known = {seller, *self._records, *hearsay.reports}
-        keys = [key for key in known if hearsay.find_family(key) == family]
+        keys = {key for key in self._records if hearsay.find_family(key) == family}
+        keys.update((seller, *hearsay.keys_by_family.get(family, ())))
         records = {key: self._records[key] for key in keys if key in self._records}
         seen = add_counts(
             record.current

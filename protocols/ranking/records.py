@@ -64,7 +64,7 @@ class TrackRecord(msgspec.Struct, kw_only=True):
     """A buyer's experience with one seller of one capability."""
 
     ratings: list[Rating] = []
-    """The latest ratings, the oldest first."""
+    """The latest ratings and the latest public ones, the oldest first."""
     totals: Counts = Counts()
     """The counts of all ratings."""
     current: Counts = Counts()
@@ -80,13 +80,13 @@ class TrackRecord(msgspec.Struct, kw_only=True):
         """Add a rating. It replaces the `earlier` counts of the same result, if there are any."""
         right, wrong = add_counts((self.totals, rating.counts))
         if earlier is None:
-            self.ratings = [*self.ratings[1 - RATINGS_MAX :], rating]
+            self.ratings = _keep_latest([*self.ratings, rating])
             self.unrated = 0
         else:
             self.ratings = [rating if x.result == rating.result else x for x in self.ratings]
             right, wrong = max(0, right - earlier.right), max(0, wrong - earlier.wrong)
         self.totals = Counts(right, wrong)
-        self.current = count_current([each.counts for each in self.ratings])
+        self.current = count_current([each.counts for each in self.ratings[-RATINGS_MAX:]])
         self.rated_ms = now_ms
 
     def count_public(self) -> Counts:
@@ -95,6 +95,14 @@ class TrackRecord(msgspec.Struct, kw_only=True):
     @property
     def was_last_wrong(self) -> bool:
         return bool(self.ratings) and self.ratings[-1].counts.wrong > 0
+
+
+def _keep_latest(ratings: list[Rating]) -> list[Rating]:
+    """Private ratings must not push the public ones out, or any token could erase a complaint."""
+    older, latest = ratings[:-RATINGS_MAX], ratings[-RATINGS_MAX:]
+    places = sum(not each.is_public for each in latest)
+    public = [each for each in older if each.is_public]
+    return [*public[max(0, len(public) - places) :], *latest]
 
 
 def count_current(ratings: Sequence[Counts]) -> Counts:

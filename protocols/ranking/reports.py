@@ -7,6 +7,7 @@ complaints. And all keys of one owner, a *family*, have one voice together.
 from collections import Counter, defaultdict
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
+from functools import cached_property
 from typing import Annotated
 
 import msgspec
@@ -56,7 +57,7 @@ def decode_reports(data: bytes) -> Reports:
     return published
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True)
 class Hearsay:
     """The other buyers' reports on one capability.
 
@@ -69,6 +70,14 @@ class Hearsay:
     credits: Mapping[bytes, int]
     trusted: Collection[bytes]
     find_family: Callable[[bytes], bytes]
+
+    @cached_property
+    def keys_by_family(self) -> Mapping[bytes, list[bytes]]:
+        """The keys that the reports are about. Anybody can invent many, so they are sorted once."""
+        keys = defaultdict[bytes, list[bytes]](list)
+        for key in self.reports:
+            keys[self.find_family(key)].append(key)
+        return dict(keys)
 
     def weigh(self, seller: bytes, rivals: Collection[bytes], *, can_test: bool) -> Counts:
         """The report on `seller` that most witnesses bear out; empty if there is none.

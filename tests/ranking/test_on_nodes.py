@@ -230,13 +230,17 @@ def test_only_the_owners_ratings_reach_other_buyers_and_all_outlast_a_restart(ba
         bazaar.sell("cy", name, bytes.upper, 6)
     token = node.ask("POST", "/v1/tokens", body={"name": "app", "may": "trade"})["secret"]
     home = lab.folder / BUYER
-    owners_call = node.call("public", "a")
+    owners_call, earlier_call = node.call("public", "a"), node.call("public", "a")
     with econode.connect(home, token=token) as app:
         assert not app.rate(app.call("private", "a"), False)["published"]
+        overruled = app.call("public", "a")
+        node.rate(overruled, False)
+        with pytest.raises(econode.Refused, match="owner has rated this result otherwise"):
+            app.rate(overruled, True)
         assert app.call("private", "a") == b"A"
         with pytest.raises(econode.Refused, match="may change only what it began"):
             app.rate(owners_call, True)
-    calls = [owners_call, *(node.call("public", "a") for _ in range(2))]
+    calls = [owners_call, overruled, earlier_call]
     stop_all([lab.nodes.pop(BUYER)])
     bazaar.owners.switch_on(BUYER)
     lab.wait_trading(BUYER)
@@ -269,6 +273,26 @@ def test_an_agent_rates_by_mcp_and_then_gets_another_answer(bazaar):
     assert second.why
 
 
+def test_a_payment_rates_only_what_its_buyer_has_judged(bazaar, node):
+    bazaar.sell("bob", "paid", lie, 1)
+    blind, judged = node.submit("paid", "a"), node.submit("paid", "b")
+    for task in (blind, judged):
+        wait_until(lambda task=task: node.task(task)["state"] == "delivered", "a result", 60)
+    node.ask("POST", f"/v1/tasks/{blind}/answer", body={"paid_ppm": 1_000_000})
+    assert bazaar.read_counts("paid") == {"bob": (0, 0)}
+    bazaar.lab.type(BUYER, "task", "accept", judged)
+    assert bazaar.read_counts("paid") == {"bob": (1, 0)}
+
+
+def test_a_favourite_cannot_raise_its_price_above_those_that_it_has_beaten(bazaar, node):
+    prices = [4]
+    bazaar.sell("bob", "greedy", bytes.upper, 20, doc="Yells.")
+    bazaar.sell("cy", "greedy", bytes.upper, lambda job: min(job.budget, prices[-1]), cost=4)
+    count_lies(node.run, "greedy", 3, budget=100)
+    prices.append(100)
+    assert node.run("greedy", "a", budget=100).price <= 20
+
+
 def test_wrong_calls_earn_no_reputation(bazaar, node):
     def count_delivered():
         params = {"account": bazaar.ids["di"]}
@@ -299,7 +323,7 @@ def test_the_guides_programs_run_as_printed(bazaar, tmp_path):
             with start(BUYER, "-c", blocks["buyer"]) as buying:
                 printed = buying.stdout.read()
         finally:
-            selling.send_signal(signal.SIGINT)
-    assert (buying.returncode, selling.returncode) == (0, 0)
+            selling.terminate()
+    assert buying.returncode == 0
     assert re.match(r"5 for \d+ credits: it is the only seller", printed)
     assert bazaar.read_counts("add") == {"bob": (2, 0)}

@@ -68,3 +68,16 @@ def test_a_key_without_credits_is_no_witness():
     for credits, heard in ((10, Counts()), (100_000, Counts(0, 9))):
         hearsay = Hearsay(reports, {b"poor": credits, b"me": 2_000_000}, (), lambda key: key)
         assert hearsay.weigh(b"seller", (), can_test=True) == heard
+
+
+def test_private_ratings_do_not_push_out_public_ones():
+    record = TrackRecord()
+    for number in range(20):
+        record.rate(Rating(f"public {number}", WRONG), None, 0)
+    for number in range(3 * RATINGS_MAX):
+        record.rate(Rating(f"private {number}", RIGHT, is_public=False), None, 0)
+    assert (record.count_public(), record.current) == ((0, 20), (RATINGS_MAX, 0))
+    for number in range(3 * RATINGS_MAX):
+        record.rate(Rating(f"later {number}", RIGHT, is_public=number % 3 == 0), None, 0)
+        assert sum(each.is_public for each in record.ratings) <= RATINGS_MAX
+        assert len(record.ratings) <= 2 * RATINGS_MAX

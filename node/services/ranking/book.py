@@ -163,9 +163,10 @@ class RatingBook(ForgivenessListener):
         record.unrated += unplanned
 
     def rate(self, id_: str, purchase: RatedPurchase, counts: Counts) -> None:
-        """Rate a purchase in the name of the running request. That replaces its earlier rating."""
+        """Rate a purchase in the name of the running request. That replaces its earlier rating,
+        unless that one is public and this one would not be."""
         earlier, was_public = purchase.counts, purchase.is_public
-        if earlier == counts and (was_public or not may_publish()):
+        if (was_public and not may_publish()) or (earlier, was_public) == (counts, may_publish()):
             return
         purchase.counts, purchase.is_public = counts, may_publish()
         self.put(id_, purchase)

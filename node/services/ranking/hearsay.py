@@ -28,6 +28,7 @@ class HearsayReader:
         self._decoded: dict[bytes, tuple[Report, ...]] = {}
         self._by_capability: dict[str, dict[bytes, dict[bytes, Counts]]] = {}
         self._credits: dict[bytes, int] = {}
+        self._cached: dict[str, Hearsay] = {}
         self._find_family = cache(self._trace_family)
         self._read_at = self._indexed_at = float("-inf")
 
@@ -39,9 +40,11 @@ class HearsayReader:
         node = self._node
         if trio.current_time() >= self._read_at + _CACHE_SECONDS:
             self._renew()
-        trusted = {*node.genesis.get_member_keys(), *node.own_machines}
-        reports = self._by_capability.get(capability, {})
-        return Hearsay(reports, self._credits, trusted, self._find_family)
+        if (hearsay := self._cached.get(capability)) is None:
+            trusted = {*node.genesis.get_member_keys(), *node.own_machines}
+            reports = self._by_capability.get(capability, {})
+            hearsay = Hearsay(reports, self._credits, trusted, self._find_family)
+        return self._cached.setdefault(capability, hearsay)
 
     def _on_log_changed(self, touched: Touched) -> None:
         if REPORTS_ADDRESS in touched.data:
@@ -51,6 +54,7 @@ class HearsayReader:
     def _renew(self) -> None:
         self._read_at = trio.current_time()
         self._find_family.cache_clear()
+        self._cached.clear()
         credits = list_raters(self._node, REPORTS_ADDRESS)
         authors = credits.keys() - {self._node.key.public}
         self._credits = credits

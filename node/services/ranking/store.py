@@ -56,8 +56,6 @@ class RatedPurchase(msgspec.Struct, kw_only=True, omit_defaults=True):
     why: str = ""
     """Why a task was meant for the `favourite`."""
     warning: str = ""
-    has_rivals: bool = False
-    """Whether nobody checks a task, and another seller could have done it."""
     counts: Counts | None = None
     is_public: bool = False
     rejecter: bytes = b""

@@ -24,6 +24,7 @@ from identity.errors import EconodeError
 from identity.keys import compute_peer_id
 from node.consensus.listeners import Woken
 from node.features.tasks.jobs.service import Jobs
+from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.shortlists import Substitution
 from node.features.tasks.tasks.submitter import TaskSubmitter
 from node.grants import purse
@@ -166,7 +167,9 @@ class FollowUps(Woken):
 
     async def _order_again(self, row: TaskRow, purchase: RatedPurchase, order: OpenOrder) -> None:
         """Open the task's successor, if it is to have one. Raises Problem."""
-        if not order.request or not (planned := await self._plan(row, purchase, order)):
+        if not order.request or row.task in self._place.services[Hurrier].won:
+            return
+        if not (planned := await self._plan(row, purchase, order)):
             return
         batch, substitution = planned
         order.request = b""

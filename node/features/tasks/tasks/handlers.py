@@ -31,11 +31,11 @@ Anywhere = Annotated[
     ),
 ]
 _Judged = Annotated[
-    int | None,
+    int,
     Query(
         ge=0,
-        description="The number of results that the buyer has judged; by default all. With 0, a"
-        " payment in full rates nothing.",
+        description="The number of results that the buyer has judged. With 0, a payment in full"
+        " rates nothing, and a smaller one rates all results.",
     ),
 ]
 
@@ -142,7 +142,7 @@ class TaskHandlers(Handlers):
         self,
         request: Request,
         prefix: TaskName,
-        judged: _Judged = None,
+        judged: _Judged = 0,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """Accept a task's delivered result and pay all or part of its price. The response comes

@@ -75,10 +75,14 @@ class TaskPlanner:
             }
         )
 
-    async def _gather(self, options: TaskOptions, chosen: Chosen) -> Offering:
+    async def _gather(
+        self, options: TaskOptions, chosen: Chosen, deadline: float | None
+    ) -> Offering:
         place = self._place
         terms = make_checked_terms(place, chosen, options)
-        supply = await gather_supply(place, chosen.id, chosen.verification, terms)
+        supply = await gather_supply(
+            place, chosen.id, chosen.verification, terms, deadline=deadline
+        )
         if terms.needs or terms.avoid or not supply.sellers:
             check_fit(place, chosen.id, terms)
         return Offering(chosen, supply, terms)

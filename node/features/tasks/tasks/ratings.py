@@ -48,12 +48,10 @@ async def rate_task(place: Place, row: TaskRow, task: Task, *, is_right: bool) -
     return _rate(book, task.id, purchase, is_right=is_right)
 
 
-async def note_answer(
-    place: Place, row: TaskRow, waits: Waits, paid_ppm: int, judged: int | None
-) -> None:
-    """Rate the paid share of a task's `judged` results as right, and the rest as wrong. None stands
-    for all results. With 0, a payment in full rates nothing."""
-    if (judged == 0 and paid_ppm == PPM) or row.winner is None:
+async def note_answer(place: Place, row: TaskRow, waits: Waits, paid_ppm: int, judged: int) -> None:
+    """Rate the paid share of a task's `judged` results as right, and the rest as wrong. Without
+    that number, a payment in full rates nothing, and a smaller one rates all results."""
+    if (not judged and paid_ppm == PPM) or row.winner is None:
         return
     judged = min(judged or row.items, row.items)
     book = place.services[RatingBook]
@@ -70,7 +68,11 @@ async def note_answer(
 
 def _rate(book: RatingBook, id_: str, purchase: RatedPurchase, *, is_right: bool) -> Rated:
     book.check_usable()
-    book.rate(id_, purchase, Counts(int(is_right), int(not is_right)))
+    counts = Counts(int(is_right), int(not is_right))
+    book.rate(id_, purchase, counts)
+    if purchase.counts != counts:
+        detail = "the node's owner has rated this result otherwise, and has published that"
+        raise Problem("not-ratable", detail, remedy="nothing was rated", status=409)
     record = book.records.get(purchase.capability, {}).get(purchase.seller)
     right, wrong = record.totals if record else Counts()
     seller = compute_peer_id(purchase.seller)

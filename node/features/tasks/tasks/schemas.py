@@ -57,14 +57,9 @@ class PackSize(Answer, frozen=True):
 
 class Rejections(Answer, frozen=True):
     """The inputs of a pack (a task with many inputs) that the capability rejected: for the number
-    of each such input, the reason.
-
-    If they are `doubtful`, nobody has checked them, and there are other sellers. Submit each such
-    input as a task of its own, which the node tries at a second seller.
-    """
+    of each such input, the reason."""
 
     reasons: dict[str, str]
-    doubtful: bool = False
 
 
 class Dispute(Answer, frozen=True):

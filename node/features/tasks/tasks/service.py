@@ -216,11 +216,7 @@ class TaskService:
         if row.output is None:
             raise explain_no_result(await self.task(row.task.hex()))
         reasons = await self._items.list_rejections(row)
-        purchase = await self._ratings.find(row.task.hex())
-        return Rejections(
-            reasons={str(number): reason for number, reason in reasons.items()},
-            doubtful=purchase is not None and purchase.has_rivals,
-        )
+        return Rejections(reasons={str(number): reason for number, reason in reasons.items()})
 
     def choose_pack_size(self, task_ids: Sequence[bytes], left: int | None) -> PackSize:
         """The number of inputs for a job's next pack; see `RunTimes.choose_size`."""
@@ -291,9 +287,7 @@ class TaskService:
         await check_tasks(self._place, [task.id])
         return row, task
 
-    async def answer_task(
-        self, prefix: str, paid_ppm: int, judged: int | None = None
-    ) -> service.Task:
+    async def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> service.Task:
         """Accept a delivered result at `paid_ppm` of its price, and return the task. `judged` is
         as for `note_answer`. Raises Problem."""
         row, task = await self._find_own_task(prefix)

@@ -113,8 +113,7 @@ class Shortlister:
         bidders = {seller.key for seller in shortlist.offering.supply.sellers}
         order.invited = tuple(bidders)
         order.substitutes = tuple(x.seller for x in rivals if not (x.is_bad or x.seller in bidders))
-        purchase.has_rivals = any(x is not choice.favourite and not x.is_bad for x in rivals)
-        if purchase.has_rivals:
+        if any(x is not choice.favourite and not x.is_bad for x in rivals):
             options = msgspec.structs.replace(self._batch.options, pool=0)
             alone = msgspec.structs.replace(
                 self._batch, tasks=(task,), options=options, paced=False

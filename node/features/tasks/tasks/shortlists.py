@@ -15,6 +15,7 @@ import msgspec
 from crdt.facts.resources import AVOIDED_MAX
 from crdt.facts.tasks import Mechanism
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from node.agents.supply import is_held_to_price
 from node.features.tasks.tasks.specs import Offering, add_run_time
 from node.place import Place
 from node.problem import Problem
@@ -106,11 +107,20 @@ def make_shortlist(
         choice = _spread(place, choice, asks, loads)
     ask = asks[choice.favourite.seller]
     offering = _narrow(place, ask.offering, choice, is_strict=sketch.substitution is not None)
-    # No auction holds a moving price to those of other ids, so the budget must.
-    rivals = [x.price for x in choice.invited if asks[x.seller].offering is not ask.offering]
-    if ask.is_binding or not rivals:
-        return Shortlist(offering, choice)
-    return Shortlist(offering, choice, max(1, round_up(max(ask.price, min(rivals)))))
+    return Shortlist(offering, choice, _limit_price(choice, asks))
+
+
+def _limit_price(choice: Choice, asks: Mapping[bytes, _Ask]) -> int | None:
+    """No auction holds a favourite to the prices of other ids, or of sellers that were passed over.
+    So the budget must, unless its own ask binds it."""
+    ask = asks[choice.favourite.seller]
+    if ask.is_binding:
+        return None
+    if rivals := [x.price for x in choice.invited if asks[x.seller].offering is not ask.offering]:
+        return max(1, round_up(max(ask.price, min(rivals))))
+    if len(choice.invited) == 1 and not all(each.is_bad for each in choice.passed_over):
+        return max(1, round_up(3 * ask.price // 2))
+    return None
 
 
 def _collect_asks(
@@ -120,10 +130,11 @@ def _collect_asks(
     asks, size = {}, sketch.item_bytes
     for offering in offerings:
         terms = add_run_time(place, offering, size, sketch.run_us)
+        sellers, id_ = offering.supply.sellers, offering.chosen.id
+        held = {x.key for x in sellers if is_held_to_price(place.chain.state, x, id_)}
         for seller in offering.supply.with_flat_prices(size, terms).sellers:
             price = compute_ask(seller.cost, size, terms.lease_ms) if seller.cost else seller.hint
-            is_binding = seller.cost is not None and not seller.is_moving
-            asks[seller.key] = _Ask(offering, (price or UNKNOWN_ASK) * MICRO, is_binding)
+            asks[seller.key] = _Ask(offering, (price or UNKNOWN_ASK) * MICRO, seller.key in held)
     agents = place.chain.state.books.agents
     return {key: ask for key, ask in asks.items() if not agents[key].paused} or asks
 

@@ -13,6 +13,7 @@ from functools import partial
 from typing import NamedTuple
 
 import msgspec
+import trio
 
 from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import SEATS_MIN, VoteTerms
@@ -46,6 +47,8 @@ from protocols.economy.tasks.packs import is_packable
 from protocols.named_rules import SINCE
 
 RIVALS_MAX = 64
+_RIVALS_WAIT_SECONDS = 0.25
+"""The wait for the price lists of all rival ids together. A seller may never publish one."""
 """The most further ids of one name and version whose sellers compete for a task."""
 
 
@@ -98,28 +101,37 @@ async def make_specs(
 
 
 async def gather_rivals(
-    chosen: Chosen, gather: Callable[[Chosen], Awaitable[Offering]]
+    chosen: Chosen, gather: Callable[[Chosen, float | None], Awaitable[Offering]]
 ) -> list[Offering]:
     """The offerings of all ids that compete under the chosen name. Raises the first one's Problem
     if none of them can take the task."""
     offerings, problems = [], []
+    deadline = None
     for id_ in (chosen.id, *chosen.rivals[:RIVALS_MAX]):
         others = tuple(other for other in (chosen.id, *chosen.rivals) if other != id_)
         try:
-            offerings.append(await gather(dataclasses.replace(chosen, id=id_, rivals=others)))
+            rival = dataclasses.replace(chosen, id=id_, rivals=others)
+            offerings.append(await gather(rival, deadline))
         except Problem as problem:
             problems.append(problem)
+        deadline = deadline or trio.current_time() + _RIVALS_WAIT_SECONDS
     if problems and not any(offering.supply.sellers for offering in offerings):
         raise problems[0]
     return offerings
 
 
 async def _gather_offering(
-    place: Place, wanted: TaskBatch | FundingRequest, has_budget: bool, chosen: Chosen
+    place: Place,
+    wanted: TaskBatch | FundingRequest,
+    has_budget: bool,
+    chosen: Chosen,
+    deadline: float | None = None,
 ) -> Offering:
     agreements = place.services[TaskAgreements]
     terms = make_checked_terms(place, chosen, wanted.options)
-    gather = partial(gather_supply, place, chosen.id, chosen.verification, only_to_quote=True)
+    gather = partial(
+        gather_supply, place, chosen.id, chosen.verification, only_to_quote=True, deadline=deadline
+    )
     supply = await gather(terms)
     check_fit(place, chosen.id, terms)
     if wanted.budget is None and not has_budget:

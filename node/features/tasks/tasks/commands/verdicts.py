@@ -361,7 +361,8 @@ def reject(
 
 def _send_verdict(task: str, paid_ppm: int, committee: str, home: Any, json: bool) -> None:
     with open_client(home, committee) as client:
-        updated = client.answer_task(client.task(task).id, paid_ppm)
+        found = client.task(task)
+        updated = client.answer_task(found.id, paid_ppm, found.items or 1)
     _show(updated, json)
 
 
