@@ -8,22 +8,28 @@ import os
 import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
-from typing import Any, Generic, Literal, ParamSpec, TypeVar
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager, suppress
+from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar
 
 from econode.connection import Connection
 from econode.errors import Error, require_field
 from econode.node import Node
+from econode.selling.contract import read_contract
+from econode.selling.functions import Prepared
 from econode.selling.pricing import BY_PROGRAM, SHIPPED_STRATEGIES, PriceFunction
 from econode.selling.runs import get_control
 from econode.selling.serving import (
     Host,
+    Run,
     RunFailed,
     attempt,
-    call,
     name_capability,
     read_specification,
 )
+from econode.work import Input, read_input
+
+if TYPE_CHECKING:
+    from econode.selling.loops import Loop
 
 RENEW_S = 1.0
 """Seconds between two renewals of an offer, which expires after a few seconds without one."""
@@ -31,12 +37,12 @@ TRIAL_S = 0.1
 """Seconds between two renewals of an offer while it is on trial, that is, while the node tests the
 function on recent tasks before it publishes the offer."""
 SAMPLE = b"to be or not to be\n"
-"""The default input on which a function is tested before it is offered."""
+"""The default input on which a function of text or bytes is tested before it is offered."""
 LIMITS = ("wall_s", "input_bytes_max", "output_bytes_max")
 """The keys of [limits] that can be enforced for a thread. The other keys need a whole process."""
 
 P = ParamSpec("P")
-R = TypeVar("R", bound=str | bytes)
+R = TypeVar("R")
 
 
 class RunCancelled(BaseException):
@@ -46,7 +52,7 @@ class RunCancelled(BaseException):
     """
 
 
-def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
+def _call_until_cancelled(run: Run, data: bytes) -> bytes:
     """Call the function that runs a task, raising RunCancelled in its thread if the node cancels
     the run.
 
@@ -57,7 +63,7 @@ def _call_until_cancelled(function: Callable[..., Any], data: bytes) -> bytes:
     thread = ctypes.c_ulong(threading.get_ident())
     raise_in = ctypes.pythonapi.PyThreadState_SetAsyncExc
     with get_control().stopped_by(lambda: raise_in(thread, ctypes.py_object(RunCancelled))):
-        return call(function, data)
+        return run(data)
 
 
 class _StderrTee:
@@ -87,15 +93,63 @@ def _tee_stderr() -> Iterator[None]:
             sys.stderr = copier.stream
 
 
+class Offered:
+    """An offer that lasts for a `with` or an `async with` block."""
+
+    def __init__(
+        self, open_: Callable[["Loop | None"], AbstractContextManager[dict[str, Any]]]
+    ) -> None:
+        self._open = open_
+        self._stack = ExitStack()
+
+    def __enter__(self) -> dict[str, Any]:
+        return self._stack.enter_context(self._open(None))
+
+    def __exit__(self, *_: object) -> None:
+        self._stack.close()
+
+    async def __aenter__(self) -> dict[str, Any]:
+        import anyio
+
+        from econode.selling.loops import get_running_loop
+
+        opened = self._open(get_running_loop())
+        entered = threading.Event()
+
+        def enter() -> dict[str, Any]:
+            try:
+                return self._stack.enter_context(opened)
+            finally:
+                entered.set()
+
+        def undo() -> None:
+            entered.wait()
+            self._stack.close()
+
+        try:
+            return await anyio.to_thread.run_sync(enter)
+        except anyio.get_cancelled_exc_class():  # asyncio cancels the wait, and not the thread
+            threading.Thread(target=undo, daemon=True).start()
+            raise
+
+    async def __aexit__(self, *_: object) -> None:
+        import anyio
+
+        with anyio.CancelScope(shield=True):
+            await anyio.to_thread.run_sync(self._stack.close)
+
+
 class Capability(Generic[P, R]):
     """A function decorated with `econode.capability`. Call it as usual, or offer it to the network.
 
-    Its tasks run in threads of this process, so they share loaded models and other state.
+    Its tasks run in this process, so they share loaded models and other state: a plain function in
+    threads, and an async one on one event loop.
 
     Args:
         function: The function to wrap.
         terms: The offer's fields, such as `price` and `jobs`; `econode.capability` builds them.
-        sample: The input on which the function is tested before it is offered.
+        sample: The input on which the function is tested before it is offered, as for
+            `econode.capability`.
         price: The function that names each job's price. Default: the price is in `terms`.
     """
 
@@ -103,16 +157,23 @@ class Capability(Generic[P, R]):
         self,
         function: Callable[P, R],
         terms: dict[str, Any],
-        sample: bytes,
+        sample: Input,
         price: PriceFunction | None = None,
     ) -> None:
         self._function = function
         self._price = price
-        self._sample = sample
+        try:
+            contract = read_contract(function)
+        except TypeError as error:
+            remedy = "use text, bytes, JSON's types, dataclasses or pydantic models"
+            where = getattr(function, "__name__", "")
+            raise Error("cannot-serve", str(error), where=where, remedy=remedy) from None
+        default_sample = SAMPLE if contract.input is None else None
+        self._sample = default_sample if sample is None else read_input(sample)
         self._warning = ""
         self._terms = {
             "name": name_capability(function),
-            "specification": read_specification(function),
+            "specification": read_specification(function, contract),
             **{name: value for name, value in terms.items() if value is not None},
         }
         functools.update_wrapper(self, function)
@@ -133,23 +194,30 @@ class Capability(Generic[P, R]):
         with suppress(KeyboardInterrupt), self.offered(home):
             threading.Event().wait()
 
-    @contextmanager
-    def offered(self, home: str | os.PathLike[str] | None = None) -> Iterator[dict[str, Any]]:
-        """Offer the function to the network for the duration of a `with` block.
+    def offered(self, home: str | os.PathLike[str] | None = None) -> "Offered":
+        """Offer the function to the network for the duration of a `with` or `async with` block.
 
-        At the end of the block, the offer is withdrawn and tasks in progress are finished.
+        At the end of the block, the offer is withdrawn and tasks in progress are finished. With
+        `async with`, an async function runs on the caller's loop, beside the clients opened there.
 
         Args:
             home: The home directory of a node that runs on this machine. Default: `$ECONODE_HOME`,
                 or else `~/.econode`.
 
-        Yields:
-            The offer as the node accepted it, with its `name`, `price` and `verification`.
+        Returns:
+            A context manager. Its value is the offer as the node accepted it, with its `name`,
+            `price` and `verification`.
 
         Raises:
             Error: The function fails on its sample input, or the node is down or refuses the offer.
         """
-        run = functools.partial(_call_until_cancelled, self._function)
+        return Offered(functools.partial(self._offer, home))
+
+    def _try_sample(self, run: Run) -> None:
+        if self._sample is None:
+            if not {"verification", "answers", "tolerance"} & self._terms.keys():
+                self._terms["verification"] = "accepted"  # no bond rests on untested code
+            return
         sample_output = attempt(run, self._sample)
         if isinstance(sample_output, RunFailed):
             detail = f"the function failed on the sample input: {sample_output}"
@@ -157,6 +225,13 @@ class Capability(Generic[P, R]):
             raise Error("cannot-serve", detail, remedy=remedy)
         digests = (hashlib.sha256(data).hexdigest() for data in (self._sample, sample_output))
         self._terms["sample"] = dict(zip(("input", "output"), digests, strict=True))
+
+    @contextmanager
+    def _offer(
+        self, home: str | os.PathLike[str] | None, loop: "Loop | None"
+    ) -> Iterator[dict[str, Any]]:
+        run = functools.partial(_call_until_cancelled, Prepared(self._function, loop))
+        self._try_sample(run)
         host = Host(run, price=self._price, jobs=self._terms["jobs"])
         host.start()
         with (
@@ -235,7 +310,7 @@ def capability(
     verification: Literal["exact", "accepted", "votes"] | None = None,
     answers: str | None = None,
     jobs: int = 1,
-    sample: bytes = SAMPLE,
+    sample: Input = None,
     limits: Mapping[str, float] | None = None,
     buyers: Sequence[str] | None = None,
     tolerance: float | None = None,
@@ -249,9 +324,10 @@ def capability(
         count_words.serve()
 
     Args:
-        function: The function, if the decorator is used without parentheses. It takes bytes, or
-            text if its parameter is annotated `str`, and returns bytes or text. An exception
-            rejects the input. The first line of its docstring is published as the specification.
+        function: The function, if the decorator is used without parentheses. It may be async, and a
+            generator. Its annotations are its contract: text, bytes, JSON's types, dataclasses or
+            pydantic models. Without one it takes bytes. An exception rejects the input. The first
+            line of its docstring is published, and so are the JSON Schemas of its types.
             Default: return a decorator.
         name: The name that buyers ask for. Default: the function's name, with `-` for `_`.
         version: The capability's version; change it when the same input gives another result.
@@ -267,9 +343,9 @@ def capability(
             otherwise `"accepted"`.
         answers: The form of the answers that agents vote on: a list such as `"yes,no"`,
             `"number:0.5"` or `"text"`. Default: no voting.
-        jobs: The maximum number of tasks that run at a time, each in its own thread. Default: 1.
+        jobs: The maximum number of tasks that run at a time. Default: 1.
         sample: The input on which the function is tested before it is offered. Default: a short
-            line of English.
+            line of English for text and bytes; a function of other types is not tested.
         limits: Limits per task: `wall_s` in seconds, `input_bytes_max` and `output_bytes_max` in
             bytes. Default: the node's `[limits]` configuration.
         buyers: The PeerIds of the only accounts whose tasks are run or checked. Default: all.
@@ -281,7 +357,8 @@ def capability(
         A `Capability`, or a decorator that makes one if `function` is omitted.
 
     Raises:
-        Error: `limits` has an unknown key, or `price` or `cost` cannot be used.
+        Error: `limits` has an unknown key, `price` or `cost` cannot be used, or the function has a
+            type that cannot travel.
     """
     for key in set(limits or ()).difference(LIMITS):
         raise Error(

@@ -11,8 +11,7 @@ import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from os import PathLike
-from typing import Any
+from typing import Any, TypeAlias
 from urllib.parse import unquote
 
 from econode.client.caller import Caller
@@ -35,6 +34,7 @@ from econode.formats.pack_format import (
     compute_price_share,
     decode_results,
 )
+from econode.formats.value_bytes import ValueBytes
 from econode.jobs.feeder import Item
 from econode.jobs.record import warn
 from econode.selling.calling import make_rejection_code
@@ -47,13 +47,15 @@ _LATE_RATINGS_MAX = 32
 _PPM = 1_000_000
 _PPM_PER_PERCENT = 10_000
 
-Input = bytes | str | PathLike[str]
-"""A task's input: bytes, a string (sent as UTF-8), or the `pathlib.Path` of a file."""
-Accept = Callable[[bytes], bool]
-"""A function that gets an unverified result and returns whether it is right."""
+Input: TypeAlias = object
+"""A task's input: bytes, a string (sent as UTF-8), the `pathlib.Path` of a file, or a value that is
+sent as JSON: JSON's types, dataclasses and pydantic models."""
+Accept = Callable[[ValueBytes], bool]
+"""A function that gets an unverified result, as bytes with a `value`, and returns whether it is
+right."""
 
 
-class Result(bytes):
+class Result(ValueBytes):
     """The result of a task: a `bytes` object with extra attributes.
 
     Attributes:
@@ -450,7 +452,7 @@ class OpenTask:
         else:
             results = enumerate(await self._fetch_items(caller))
             outputs = {index: payload for index, (status, payload) in results if status == OUTPUT}
-        self.refused = {index for index, output in outputs.items() if not accept(output)}
+        self.refused = {index for index, data in outputs.items() if not accept(ValueBytes(data))}
         self.judged = len(outputs)
         return outputs.keys()
 

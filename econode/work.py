@@ -11,6 +11,7 @@ import os
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from numbers import Number
 from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
@@ -19,6 +20,7 @@ from econode.client.caller import Caller
 from econode.client.wishing import wait_for_seller
 from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
+from econode.formats.json_values import encode_value
 from econode.jobs.acceptance import answer_delivered
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import Feeder, Parcel, is_unanswered
@@ -356,22 +358,22 @@ async def wait_behind(
 
 
 def read_input(given: Input) -> bytes:
-    """Convert a task's input to bytes: encode a string, or read the file at a path."""
+    """Convert a task's input to bytes: encode a string or a value, or read the file at a path.
+    Raises TypeError."""
     if type(given) is bytes:
         return given
     if isinstance(given, str):
         return given.encode()
     if isinstance(given, PathLike):
         return Path(given).read_bytes()
-    if not isinstance(given, int):  # `bytes(n)` would make n zero bytes
+    if not isinstance(given, Number):  # NumPy's numbers are buffers too
         with suppress(TypeError):
-            return bytes(memoryview(given))
+            return bytes(memoryview(given))  # type: ignore[arg-type]
         if hasattr(given, "__bytes__"):
             return bytes(given)
-    raise TypeError(
-        f"expected bytes, str or pathlib.Path as the input, got {type(given).__name__}: "
-        "pass json.dumps(data) for structured data, or file.read() for an open file"
-    )
+    if hasattr(given, "read"):
+        raise TypeError("expected an input, got an open file: pass file.read(), or a pathlib.Path")
+    return encode_value(given)
 
 
 def read_questions(given: Input) -> bytes:

@@ -12,6 +12,7 @@ from urllib.parse import quote
 from econode.client.caller import Caller
 from econode.errors import Error, InputRejected, NoAnswer, NotAccepted, Refused
 from econode.formats.failure_codes import RETRIES_MAX
+from econode.formats.value_bytes import ValueBytes
 from econode.outcomes import Accept, Input, Result, read_why
 from econode.work import read_input
 
@@ -19,7 +20,7 @@ CALL_S_MAX = 3_600.0
 """The longest wait for output. The node itself ends a call whose seller is silent."""
 
 
-class CallResult(bytes):
+class CallResult(ValueBytes):
     """The result of a call: a `bytes` object with extra attributes.
 
     Attributes:

@@ -28,6 +28,7 @@ from urllib.parse import urlsplit
 
 from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
 from econode.errors import NoAnswer, NotRunning
+from econode.selling.runs import HIRER_HEADER
 
 if TYPE_CHECKING:  # slow to import, so that waits for the first request
     import httpx
@@ -199,7 +200,7 @@ class _Sockets:
 
         data = request.content
         key = request.headers.get("idempotency-key")
-        if key is None:
+        if key is None or HIRER_HEADER in request.headers:  # a socket outlasts a run
             return None
         is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
         if request.params.get("by") != "call" or not is_short or not key.isprintable():

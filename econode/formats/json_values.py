@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 from decimal import MAX_PREC, Context, Decimal
 from enum import Enum
 from math import isfinite
-from typing import Any, TypeVar
+from typing import Any
 
 MARK = b" \t\n"
 """Tells the number 5 from the text "5", with no need to know the seller's types. It is white space,
@@ -22,7 +22,6 @@ _EXACT = Context(prec=MAX_PREC)
 _ENCODER = json.JSONEncoder(
     ensure_ascii=False, check_circular=False, sort_keys=True, separators=(",", ":")
 )
-T = TypeVar("T")
 
 
 def encode_value(value: object) -> bytes:
@@ -113,28 +112,3 @@ def decode_value(data: bytes) -> Any:
         return data.decode()
     except UnicodeDecodeError:
         return bytes(data)
-
-
-class ValueBytes(bytes):
-    """A result's bytes, and the value that they hold."""
-
-    @property
-    def value(self) -> Any:
-        """What the seller's function returned: text, bytes, or JSON's types. A dataclass or a
-        pydantic model is a dict here; `value_as` rebuilds it."""
-        return decode_value(self)
-
-    def value_as(self, kind: type[T]) -> T:
-        """Read the result as a type of yours, such as a dataclass, a pydantic model or `set[int]`.
-
-        It also reads the JSON that a command or an HTTP service returns.
-
-        Args:
-            kind: The type. Nothing that the seller sends chooses a class or runs as code.
-
-        Raises:
-            ValueError: The result does not fit the type. The message names the field.
-        """
-        from econode.formats.typed_json import TypedJson  # pydantic is slow to import
-
-        return TypedJson.of(kind, is_strict=False).read(bytes(self))  # type: ignore[no-any-return]

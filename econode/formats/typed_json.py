@@ -59,9 +59,8 @@ class TypedJson:
 
         Bytes without the mark are a text if the type admits one, and JSON otherwise.
         """
-        text = decode(data)
-        if not is_value(data) and self.admits_text:
-            text = json.dumps(text)
+        is_text = not is_value(data) and self.admits_text
+        text = json.dumps(data.decode()) if is_text else decode(data)
         try:
             return self._adapter.validate_json(text)
         except ValidationError as error:

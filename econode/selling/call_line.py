@@ -45,11 +45,16 @@ def make_reply(outcome: bytes | RunFailed) -> bytes:
 
 class Line:
     """Runs the calls that arrive on one connection, by passing each input to `answer`. A separate
-    thread reads the connection, so that closing it cancels a call that is running."""
+    thread reads the connection, so that closing it cancels a call that is running. `hirer` is
+    the node's name for each of them."""
 
     def __init__(
-        self, connection: socket.socket, answer: Callable[[bytes, Control], bytes | RunFailed]
+        self,
+        connection: socket.socket,
+        answer: Callable[[bytes, Control], bytes | RunFailed],
+        hirer: str,
     ) -> None:
+        self._hirer = hirer
         self._connection = connection
         self._answer = answer
         self._calls: SimpleQueue[tuple[bytes, Control] | None] = SimpleQueue()
@@ -78,7 +83,7 @@ class Line:
                 size = int.from_bytes(head, "big")
                 if size > size_max or len(data := source.read(size)) < size:
                     break
-                control = Control(CALL)
+                control = Control(CALL, self._hirer)
                 self._calls.put((data, control))
         control.cancel()
         self._calls.put(None)

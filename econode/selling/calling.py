@@ -1,5 +1,4 @@
-"""Calls a function that runs tasks for other nodes, and decides whether a failure is the fault of
-the task's input or of this machine.
+"""Decides whether the failure of a run is the fault of the task's input or of this machine.
 
 The node's workers, `econode serve` and `econode.capability` all use this module, so a function
 rejects an input with the same code however it is offered. The module needs only the standard
@@ -7,26 +6,15 @@ library.
 """
 
 import errno
-import inspect
 import os
 import re
-import threading
-import time
-from collections.abc import Callable, Generator, Iterator
-from contextlib import closing
-from functools import partial
-from typing import Any
-
-from econode.selling.runs import get_control
+from collections.abc import Callable, Iterator
 
 DETAIL_CHARS_MAX = 1_000
 MESSAGE_CHARS_MAX = 500
 CODE_CHARS_MAX = 64
 CAUSES_MAX = 32
 """The most exceptions that are examined in one exception chain or group."""
-BATCH_DELAY_S = 0.005
-"""The longest time that a piece of a streamed result is held back, to be sent together with the
-pieces that follow it."""
 REJECTING_STATUSES = (400, 413, 415, 422)
 BAD_INPUT = "BadInput"
 """The rejection code of `econode.BadInput`, which is believed without asking a second seller."""
@@ -60,6 +48,7 @@ _MACHINE_ERRNOS = frozenset(
 _MACHINE_CLASS = re.compile(
     r"\w*(MemoryError|Connect(ion\w*)?Error|Timeout\w*)|BrokenPipeError|ImportError"
     r"|ModuleNotFoundError|KeyboardInterrupt|BrokenProcessPool|gaierror|SSLError"
+    r"|RunInterrupted"
 )
 """Names of exception classes that point to the machine rather than the input. Names are matched
 because libraries define their own classes, such as httpx.ConnectError."""
@@ -133,103 +122,6 @@ def make_output_failure(size: int | None, bytes_max: int) -> RunFailed:
     message = "the result is too large" + ("" if size is None else f": {size} bytes")
     detail = append_limit(message, "output_bytes_max", bytes_max)
     return RunFailed("output", detail, limit="output_bytes_max")
-
-
-def takes_text(function: Callable[..., Any]) -> bool:
-    """Return whether the function's first parameter is annotated as `str`; if not, it gets
-    bytes."""
-    try:
-        parameters = inspect.signature(function).parameters.values()
-    except (ValueError, TypeError):  # a function written in C may have no signature
-        return False
-    return next((parameter.annotation in (str, "str", "'str'") for parameter in parameters), False)
-
-
-def call(function: Callable[..., Any], data: bytes) -> bytes:
-    """Call the function that runs a task on the task's input, converting between text and bytes as
-    needed.
-
-    Raises RunFailed for an input or a result of the wrong type, and passes the function's own
-    exceptions on.
-    """
-    return prepare(function)(data)
-
-
-def prepare(function: Callable[..., Any]) -> Run:
-    """Wrap the function that runs a task so that it takes and returns bytes, as `call` does. Its
-    signature is read only once."""
-    return partial(_call_with_bytes, function, takes_text(function))
-
-
-def _call_with_bytes(function: Callable[..., Any], is_text: bool, data: bytes) -> bytes:
-    argument: bytes | str = data
-    if is_text:
-        try:
-            argument = data.decode()
-        except UnicodeDecodeError:
-            detail = "the input is not UTF-8 text"
-            raise RunFailed("crashed", detail, rejection="UnicodeDecodeError") from None
-    output = function(argument)
-    if type(output) is bytes:
-        return output
-    if not isinstance(output, Generator):
-        return _encode(output)
-    pieces = _PieceBatcher(get_control().emit)
-    try:
-        with closing(output):
-            for piece in map(_encode, output):
-                pieces.add(piece)
-    finally:
-        pieces.flush()
-    return bytes(pieces.result)
-
-
-class _PieceBatcher:
-    """Forwards the pieces that a function yields.
-
-    Pieces that follow one another closely are joined, since each message costs the nodes far more
-    than it costs the function.
-    """
-
-    def __init__(self, emit: Callable[[bytes], object]) -> None:
-        self.result = bytearray()
-        self._emit = emit
-        self._sent_bytes = 0
-        self._last_sent_at_s = float("-inf")
-        self._lock = threading.RLock()
-        self._timer: threading.Timer | None = None
-
-    def add(self, piece: bytes) -> None:
-        with self._lock:
-            self.result += piece
-            if time.monotonic() - self._last_sent_at_s > BATCH_DELAY_S:
-                self.flush()
-            elif self._timer is None:
-                self._timer = threading.Timer(BATCH_DELAY_S, self.flush)
-                try:
-                    self._timer.start()
-                except RuntimeError:  # no thread may be started, so send at once
-                    self.flush()
-
-    def flush(self) -> None:
-        """Send the pieces that were held back."""
-        with self._lock:
-            if self._timer is not None:
-                self._timer.cancel()
-            rest = bytes(self.result[self._sent_bytes :])
-            self._timer = None
-            if rest:
-                self._sent_bytes = len(self.result)
-                self._emit(rest)
-                self._last_sent_at_s = time.monotonic()
-
-
-def _encode(output: object) -> bytes:
-    if isinstance(output, str):
-        return output.encode()
-    if isinstance(output, bytes | bytearray | memoryview):
-        return bytes(output)
-    raise RunFailed("crashed", f"the function returned {type(output).__name__}, not bytes or str")
 
 
 def attempt(run: Run, data: bytes) -> bytes | RunFailed:

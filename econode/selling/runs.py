@@ -7,6 +7,8 @@ from contextlib import contextmanager
 from contextvars import ContextVar
 from functools import partial
 
+HIRER_HEADER = "econode-hirer"
+"""The header of an order that names the run which makes it; see `Control`."""
 TAIL_BYTES_MAX = 64 << 10
 """How many bytes are kept from the end of a run's standard error."""
 
@@ -37,11 +39,13 @@ class Tail:
 class Control:
     """Holds the log and the progress of one running task, and lets another thread cancel the run.
 
-    `task` is the task's id in hex, or empty if the run has no task.
+    `task` is the task's id in hex, or empty if the run has no task. `hirer` is the node's name for
+    the run, which goes with each order that the run makes.
     """
 
-    def __init__(self, task: str = "") -> None:
+    def __init__(self, task: str = "", hirer: str = "") -> None:
         self.task = task
+        self.hirer = hirer
         self.errors = Tail()
         self._progress_ppm = 0
         self.read_progress: Callable[[], int] = lambda: self._progress_ppm
@@ -93,14 +97,30 @@ class Control:
         finally:
             _current.reset(token)
 
+    @contextmanager
+    def as_only(self) -> Iterator[None]:
+        """Like `as_current`, in a process that runs one task at a time. It then also holds for the
+        threads that the function starts."""
+        _only[:] = [self]
+        try:
+            with self.as_current():
+                yield
+        finally:
+            _only.clear()
+
 
 _current: ContextVar[Control] = ContextVar("run")
+_only: list[Control] = []
 
 
 def get_control() -> Control:
     """Return the `Control` (log, progress and cancellation) of the task that this thread runs, or
     an unused one if the thread runs no task."""
-    return _current.get(None) or Control()
+    return find_control() or Control()
+
+
+def find_control() -> Control | None:
+    return _current.get(None) or next(iter(_only), None)
 
 
 def progress(percent: float) -> None:

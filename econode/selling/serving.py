@@ -1,9 +1,6 @@
 """Makes a Python function available to a node for running tasks: loads the function, and serves it
 over loopback HTTP.
 
-The function gets a task's input as bytes and returns the result as bytes; text is UTF-8. This
-module needs only the standard library.
-
 A task with several inputs is called a pack; one request may carry many of its inputs.
 """
 
@@ -25,6 +22,7 @@ from pathlib import Path
 from typing import Any
 
 from econode.formats.pack_format import decode_items, encode_items
+from econode.formats.schema_line import join_specification
 from econode.selling import call_line
 from econode.selling.calling import (
     DETAIL_CHARS_MAX,
@@ -35,9 +33,9 @@ from econode.selling.calling import (
 from econode.selling.calling import Run as Run
 from econode.selling.calling import RunFailed as RunFailed
 from econode.selling.calling import attempt as attempt
-from econode.selling.calling import call as call
+from econode.selling.contract import Contract
 from econode.selling.pricing import PriceFunction, ServedPrice
-from econode.selling.runs import Control
+from econode.selling.runs import HIRER_HEADER, Control
 
 INPUT_BYTES_MAX = 64 << 20
 REQUEST_SECONDS_MAX = 30.0
@@ -134,10 +132,10 @@ def name_capability(function: Callable[..., Any]) -> str:
     return name.strip("_<>").replace("_", "-").lower()
 
 
-def read_specification(function: Callable[..., Any]) -> str:
-    """Return the first line of a function's docstring, which describes the function to buyers when
-    it is offered to the network."""
-    return (inspect.getdoc(function) or "").partition("\n")[0].strip()
+def read_specification(function: Callable[..., Any], contract: Contract) -> str:
+    """Describe a function to buyers, by the first line of its docstring and by its types."""
+    text = (inspect.getdoc(function) or "").partition("\n")[0].strip()
+    return join_specification(contract.schemas._replace(text=text))
 
 
 class Host:
@@ -207,7 +205,7 @@ class Host:
         """Create the object that holds a new run's log and progress (a `Control`), and keep it so
         that the node can fetch the log."""
         with self._lock:
-            control = self._controls[task] = Control(task)
+            control = self._controls[task] = Control(task, hirer=task)
             if len(self._controls) > LOGS_MAX:
                 del self._controls[next(iter(self._controls))]
         return control
@@ -349,7 +347,10 @@ class _Handler(BaseHTTPRequestHandler):
         self.send_header("Connection", "Upgrade")
         self.send_header("Upgrade", call_line.PROTOCOL)
         self.end_headers()
-        call_line.Line(self.connection, self.server.host.call).serve(self.rfile, INPUT_BYTES_MAX)
+        line = call_line.Line(
+            self.connection, self.server.host.call, self.headers[HIRER_HEADER] or ""
+        )
+        line.serve(self.rfile, INPUT_BYTES_MAX)
 
     def _handle_run(self, run: Run, length: int) -> None:
         data = self.rfile.read(length)

@@ -65,6 +65,7 @@ STATUS_LIMIT = b"l"
 STATUS_FLOOD = b"f"
 STATUS_STRAYS = b"s"
 # sent before the reply; see `_serve_for_pool`
+STATUS_BEGUN = b"b"
 STATUS_PIECE = b"p"
 STATUS_PROGRESS = b"%"
 REUSABLE_STATUSES = (STATUS_OUTPUT, STATUS_RAISED, STATUS_REJECTED, STATUS_UNREACHABLE)
@@ -286,36 +287,53 @@ def encode_request_header(target: str, size: int) -> bytes:
 
 
 def _serve_for_pool(
-    limits: dict[str, Any], target: str, folder: str, main: str, output: int
+    limits: dict[str, Any], target: str, folder: str, main: str, output: int, cancels: int
 ) -> None:
     """Serve one function for the pool in `workers.py`.
 
     Unlike in `serve`, the function may print, stream its result, and leave processes running. The
-    first reply gives the function's name, its description and whether it takes text. `main` is the
-    file to import if the function is in `__main__`.
+    first reply holds the fields of `Described`. `main` is the file to import if the function is in
+    `__main__`. A request's target is the run's `hirer`. An async function is cancelled by the
+    socket `cancels`, once it has begun, so that its loop lives on.
     """
     from multiprocessing.spawn import import_main_path
     from pathlib import Path
 
-    from econode.selling import calling, serving
+    from econode.selling import serving
+    from econode.selling.functions import Prepared
 
     pipes = _Pipes(output)
-    control = Control()
-    control.emit = functools.partial(pipes.reply, STATUS_PIECE)
-    control.report = lambda ppm: pipes.reply(STATUS_PROGRESS, COUNT.pack(ppm))
     try:
         if main and target.startswith("__main__:"):
             import_main_path(main)
         function = serving.load(target, Path(folder))
-    except serving.CannotServe as error:
-        pipes.reply(STATUS_UNREACHABLE, _encode_detail(str(error)))
+        run = Prepared(function)
+    except (serving.CannotServe, TypeError) as error:
+        detail = f"{target}: {error}" if isinstance(error, TypeError) else str(error)
+        pipes.reply(STATUS_UNREACHABLE, _encode_detail(detail))
         return
-    readers = (serving.name_capability, serving.read_specification, calling.takes_text)
-    pipes.reply(STATUS_OUTPUT, json.dumps([read(function) for read in readers]).encode())
-    functions = {"": calling.prepare(function)}
-    with control.as_current():
-        while (request := pipes.read(limits)) is not None:
-            pipes.reply(*_call(functions, "", _REPLY_BYTES_MAX, request[1]))
+    name, contract = serving.name_capability(function), run.contract
+    takes_bytes = contract.input is None and not contract.takes_text
+    described = (name, serving.read_specification(function, contract), takes_bytes, run.is_async)
+    pipes.reply(STATUS_OUTPUT, json.dumps(described).encode())
+    running: list[Control] = []
+    if run.is_async:
+        threading.Thread(target=_obey_cancellations, args=(cancels, running), daemon=True).start()
+    while (request := pipes.read(limits)) is not None:
+        running[:] = [control := Control(hirer=request[0])]
+        control.emit = functools.partial(pipes.reply, STATUS_PIECE)
+        control.report = lambda ppm: pipes.reply(STATUS_PROGRESS, COUNT.pack(ppm))
+        if run.is_async:
+            pipes.reply(STATUS_BEGUN, b"")
+        with control.as_only():
+            pipes.reply(*_call({"": run}, "", _REPLY_BYTES_MAX, request[1]))
+
+
+def _obey_cancellations(pipe: int, running: list[Control]) -> None:
+    """Cancel the latest run for each byte that arrives, and confirm that."""
+    while os.read(pipe, 1):
+        running[0].cancel()
+        os.write(pipe, b".")
 
 
 def serve(limits: dict[str, Any]) -> None:
@@ -331,7 +349,7 @@ def serve(limits: dict[str, Any]) -> None:
         run = functools.partial(
             _call, functions, target.lstrip(BATCH_PREFIX), limits["output_bytes_max"]
         )
-        with control.as_current():
+        with control.as_only():
             is_batch = target.startswith(BATCH_PREFIX)
             status, payload = _call_batch(run, data, folder) if is_batch else run(data)
         del data, request
@@ -375,7 +393,9 @@ def _call_batch(
 def _call(
     functions: dict[str, Callable[[bytes], bytes]], target: str, output_bytes_max: int, data: bytes
 ) -> tuple[bytes, bytes]:
-    from econode.selling import calling  # not needed for commands, so imported late
+    # Commands need neither, so they are imported late.
+    from econode.selling import calling
+    from econode.selling.functions import Prepared
 
     try:
         if target not in functions:
@@ -383,7 +403,7 @@ def _call(
             function = getattr(importlib.import_module(module), name)
             if not callable(function):
                 raise TypeError(f"{target} is not callable")
-            functions[target] = calling.prepare(function)
+            functions[target] = Prepared(function)
     except MemoryError:
         return STATUS_MEMORY, b"out of memory while importing"
     except BaseException as error:  # importing runs user code, which may raise anything

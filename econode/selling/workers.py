@@ -11,6 +11,7 @@ import select
 import socket
 import subprocess
 import sys
+import threading
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -44,12 +45,13 @@ _PIPE_BYTES_MAX = 1 << 16
 
 @dataclass(frozen=True, slots=True)
 class Described:
-    """Facts about a Python function that a worker process has loaded: its name, its description and
-    whether it takes text. They are used to offer the function to other nodes as paid work."""
+    """Facts about a Python function that a worker process has loaded: its name, its specification,
+    and how it is called. They are used to offer the function to other nodes as paid work."""
 
     name: str
     specification: str
-    takes_text: bool
+    takes_bytes: bool
+    is_async: bool
 
 
 class Workers:
@@ -60,7 +62,7 @@ class Workers:
         folder: The directory to import the module from.
         jobs: The maximum number of processes.
         seconds_max: The time limit of one run. A run that exceeds it or is cancelled is killed,
-            with its child processes.
+            with its child processes. An async function first gets time to end by its cancellation.
         limits: Resource limits for each process, with keys from `econode.selling.rlimits.KEYS`.
     """
 
@@ -98,9 +100,13 @@ class Workers:
         try:
             worker = worker or self._start_worker()
             control = get_control()
-            with control.stopped_by(worker.kill):
-                outcome = worker.run(data, self._seconds_max, control)
-            reusable = None if control.is_cancelled else worker
+            if worker.described.is_async:
+                outcome = worker.run_async(data, self._seconds_max, control)
+                reusable = worker
+            else:
+                with control.stopped_by(worker.kill):
+                    outcome = worker.run(data, self._seconds_max, control)
+                reusable = None if control.is_cancelled else worker
         except CannotServe as error:
             raise RunFailed("unreachable", str(error), is_passing=True) from None
         finally:
@@ -127,15 +133,18 @@ class _Worker:
     def __init__(self, target: str, folder: Path, limits: dict[str, int]) -> None:
         self._limits = SimpleNamespace(**limits)
         self._unread = bytearray()
+        self._is_killed = False
         self._supervisor_socket, child_end = socket.socketpair()
+        self._cancels, cancels_end = socket.socketpair()
         # Keep the worker's prints out of our standard output.
-        with child_end, open(os.dup(2), "wb") as output:
+        with child_end, cancels_end, open(os.dup(2), "wb") as output:
             main = getattr(sys.modules["__main__"], "__file__", "")
             serve_options = {
                 "target": target,
                 "folder": folder,
                 "main": main,
                 "output": output.fileno(),
+                "cancels": cancels_end.fileno(),
             }
             config = {"control": child_end.fileno(), "sys_path": sys.path, "limits": limits}
             self._process = process = subprocess.Popen(
@@ -148,7 +157,7 @@ class _Worker:
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.PIPE,
-                pass_fds=(child_end.fileno(), output.fileno()),
+                pass_fds=(child_end.fileno(), output.fileno(), cancels_end.fileno()),
                 start_new_session=True,  # Ctrl-C is for this process, which lets the run finish
             )
         pipes = (process.stdin, process.stdout, process.stderr)
@@ -171,16 +180,44 @@ class _Worker:
 
         Raises RunFailed if the process died or timed out, and so cannot be reused.
         """
+        self._send(data, control)
+        return self._receive(seconds_max, control)
+
+    def run_async(self, data: bytes, seconds_max: float, control: Control) -> bytes | RunFailed:
+        """Like `run`. A cancellation kills the process only if the function does not end by it."""
+        self._send(data, control)
+        self._receive(seconds_max, control)  # it has begun, so a cancellation cannot miss it
+        killer = threading.Timer(EXIT_GRACE_SECONDS, self.kill)
+
+        def cancel() -> None:
+            killer.start()
+            with suppress(OSError):  # the worker has died
+                self._cancels.sendall(b".")
+
+        try:
+            with control.stopped_by(cancel):
+                outcome = self._receive(seconds_max, control)
+            # Without the confirmation, the cancellation might hit the next run.
+            if killer.ident is not None and not self._cancels.recv(1):
+                raise RunFailed("crashed", "the run was cancelled")
+        finally:
+            killer.cancel()
+        if self._is_killed:
+            raise RunFailed("crashed", "the run was cancelled")
+        return outcome
+
+    def _send(self, data: bytes, control: Control) -> None:
         self._forward_stderr(Control())  # discard output since the last run: it is not this buyer's
         with suppress(BrokenPipeError):  # the worker has died; `_receive` reports why
-            self._requests.writelines((child.encode_request_header("", len(data)), data))
+            self._requests.writelines((child.encode_request_header(control.hirer, len(data)), data))
             self._requests.flush()
-        return self._receive(seconds_max, control)
 
     def _receive(self, seconds_max: float, control: Control) -> bytes | RunFailed:
         read = partial(self._read, time.monotonic() + seconds_max, seconds_max, control)
         while True:
             status, size = child.REPLY.unpack(read(child.REPLY.size))
+            if status == child.STATUS_BEGUN:
+                return b""
             if status == child.STATUS_PIECE:
                 control.emit(read(size))
             elif status == child.STATUS_PROGRESS:
@@ -230,12 +267,13 @@ class _Worker:
 
     def kill(self) -> None:
         """Kill the worker process and its children. Safe to call from any thread."""
+        self._is_killed = True
         with suppress(OSError):
             self._supervisor_socket.shutdown(socket.SHUT_WR)
 
     def close(self, grace_s: float = 0.0) -> None:
         """Stop the worker, allowing it `grace_s` seconds to exit cleanly before it is killed."""
-        with self._process, self._supervisor_socket:
+        with self._process, self._supervisor_socket, self._cancels:
             with suppress(BrokenPipeError):
                 self._requests.close()
             self._await_exit_report(grace_s)

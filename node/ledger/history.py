@@ -145,6 +145,17 @@ def read_cost(path: Path, committee: bytes, row: TaskRow) -> int:
         return read_paid(connection, committee, [row]).get(row.task, 0)
 
 
+def read_earned(path: Path, committee: bytes, row: TaskRow, seller: bytes) -> int | None:
+    """The credits that others have paid a seller for a task; None if the task has not ended."""
+    if row.ended_ms is None:
+        return None
+    query = "SELECT data FROM records INDEXED BY records_by_task WHERE committee = ? AND task = ?"
+    with open_readonly(path) as connection:
+        facts = [decode_fact(data) for (data,) in connection.execute(query, (committee, row.task))]
+    moves = (move for fact in facts for move in fact.moves)
+    return sum(move.amount for move in moves if move.target == seller and move.source != seller)
+
+
 def read_ended(
     path: Path, committee: bytes, tasks: Sequence[bytes]
 ) -> dict[bytes, tuple[TaskRow, int, int | None]]:

@@ -441,6 +441,20 @@ class BlobsStored(Answer, frozen=True):
     blobs: tuple[BlobStored, ...]
 
 
+class Hires(Answer, frozen=True):
+    """The tasks and calls that this node's agent has ordered while it ran a task, and the balance.
+
+    `cost` is in credits, and lacks the ordering fees and the tasks that are still `open`. `earned`
+    is what the task has paid this node; None until it has ended.
+    """
+
+    tasks: int
+    calls: int
+    open: int
+    cost: float
+    earned: int | None
+
+
 class Task(Answer, frozen=True):
     """The state of one task, as recorded in the committee's log.
 
@@ -505,6 +519,8 @@ class Task(Answer, frozen=True):
     """In words, what the task needs of a machine; empty once it has ended."""
     why: str = ""
     """Why its executor has got the task; set where the buyer shows one task."""
+    hires: Hires | None = None
+    """Set where a seller shows one task for which its agent has hired others."""
 
 
 class TaskPage(Answer, frozen=True):

@@ -4,6 +4,7 @@ Such a connection is a "line". An HTTP request for each call would cost more tha
 call. The other end is `econode.selling.call_line`.
 """
 
+import secrets
 import select
 from base64 import b64encode
 from urllib.parse import unquote, urlsplit
@@ -12,8 +13,10 @@ import trio
 
 from econode.selling.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
 from econode.selling.calling import RunFailed, make_output_failure
+from econode.selling.runs import HIRER_HEADER
 from node.text.causes import name_cause
 from node.work.context import Emit
+from node.work.hirers import Hirers
 from node.work.services import read_reply
 
 _HEAD_BYTES_MAX = 16_384
@@ -25,11 +28,13 @@ class _Line:
 
     def __init__(self, stream: trio.SocketStream) -> None:
         self.stream = stream
+        self.name = f"line-{secrets.token_hex(8)}"
         self._unread = bytearray()
 
     async def upgrade(self, credentials: str) -> bool:
         """Switch from HTTP to the line protocol; False if the program does not support it."""
         headers = f"Host: 127.0.0.1\r\nConnection: Upgrade\r\nUpgrade: {PROTOCOL}\r\n"
+        headers += f"{HIRER_HEADER}: {self.name}\r\n"
         headers += f"Authorization: Basic {b64encode(credentials.encode()).decode()}\r\n"
         await self.stream.send_all(f"GET {PATH} HTTP/1.1\r\n{headers}\r\n".encode())
         while b"\r\n\r\n" not in self._unread and len(self._unread) < _HEAD_BYTES_MAX:
@@ -79,8 +84,9 @@ class _Line:
 class CallLines:
     """The lines to the program at `url`: at most one for each call that it runs at a time."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, url: str, hirers: Hirers) -> None:
         self.url = url
+        self._hirers = hirers
         self._idle: list[_Line] = []
         self._supports_lines = True
         self._is_closed = False
@@ -92,7 +98,9 @@ class CallLines:
             return None
         outcome = None
         try:
-            outcome = await line.call(data, bytes_max, emit)
+            with self._hirers.running(line.name):
+                if isinstance(outcome := await line.call(data, bytes_max, emit), RunFailed):
+                    raise outcome
         except trio.BrokenResourceError, ValueError:
             raise RunFailed("crashed", "the program ended in the middle of the call") from None
         finally:
@@ -100,8 +108,6 @@ class CallLines:
                 line.stream.socket.close()
             else:
                 self._idle.append(line)
-        if isinstance(outcome, RunFailed):
-            raise outcome
         return outcome
 
     def close(self) -> None:

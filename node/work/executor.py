@@ -70,6 +70,7 @@ class Executor:
         self._runner_context = RunnerContext(
             folder, scratch.absolute(), limits, workers, environment_bytes_max, self.guests
         )
+        self.hirers = self._runner_context.hirers
         self._runner_context.runners += (
             resolve_name(f"node.work.runners.{name}")(self._runner_context) for name in RUNNERS
         )

@@ -6,6 +6,7 @@ import subprocess
 import sys
 import threading
 import time
+import types
 import urllib.error
 
 import econode
@@ -30,6 +31,16 @@ def _raise(error):
     raise error
 
 
+class StatusError(Exception):
+    """As the clients of models raise it."""
+
+
+def _answer(status):
+    error = StatusError(status)
+    error.response = types.SimpleNamespace(status_code=status)
+    raise error
+
+
 WAYS = {
     "key": lambda: {}["temp"],
     "own": lambda: _raise(Überraschung("x")),
@@ -42,6 +53,9 @@ WAYS = {
     "library": lambda: _raise(ConnectError("down")),
     "wrapped": lambda: _wrap(ConnectionResetError()),
     "group": lambda: _raise(ExceptionGroup("several", [KeyError(), TimeoutError()])),
+    "overloaded": lambda: _answer(429),
+    "broken": lambda: _answer(503),
+    "unfit": lambda: _answer(422),
     "late": lambda: _raise(TimeoutError()),
     "disk": lambda: _raise(OSError(errno.ENOSPC, "No space left on device")),
     "module": lambda: __import__("no_such_module"),

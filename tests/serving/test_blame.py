@@ -15,6 +15,7 @@ from hypothesis import strategies as st
 from econode import offering
 from econode.errors import Error
 from econode.selling.calling import classify_exit, make_rejection_code
+from econode.selling.functions import Prepared
 from econode.selling.serving import Host
 from econode.selling.workers import Workers
 from node.features.tasks.offers.commands.program import _open_services
@@ -32,6 +33,7 @@ CODES = dict.fromkeys(picky.WAYS) | {
     "key": "KeyError",
     "own": "_berraschung",
     "file": "FileNotFoundError",
+    "unfit": "StatusError",
     "leave": "SystemExit",
     "die": "exit 7",
     "child fails": "CalledProcessError",
@@ -65,7 +67,9 @@ def host_function(stack, name, limits=None):
 
 
 def host_thread(stack, function):
-    return stack.enter_context(closing(Host(partial(offering._call_until_cancelled, function))))
+    return stack.enter_context(
+        closing(Host(partial(offering._call_until_cancelled, Prepared(function))))
+    )
 
 
 def host_command(stack, command):

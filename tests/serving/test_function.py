@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 
 from econode.selling import serving
-from econode.selling.serving import CannotServe, Host, RunFailed, call, load
+from econode.selling.functions import Prepared
+from econode.selling.serving import CannotServe, Host, RunFailed, load
 from econode.selling.workers import Workers
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -27,7 +28,7 @@ def shout(text: "str") -> str:
     return text.upper() + "!"
 
 def raw(data): return bytearray(data[::-1])
-def number(data): return 3
+def number(data) -> str: return 3
 def fail(data): raise KeyError("a")
 def leave(data): raise SystemExit(0)
 def die(data): os._exit(3)
@@ -40,6 +41,10 @@ def meet(data):
         time.sleep(0.01)
     return b"met"
 '''
+
+
+def call(function, data):
+    return Prepared(function)(data)
 
 
 @pytest.fixture
@@ -56,7 +61,10 @@ def test_a_function_gets_text_if_it_says_so_and_bytes_otherwise(folder):
     path, name = folder
     shout = load(f"{name}:shout", path)
     assert call(shout, "für".encode()) == "FÜR!".encode()
-    assert (serving.name_capability(shout), serving.read_specification(shout)) == (
+    assert (
+        serving.name_capability(shout),
+        serving.read_specification(shout, Prepared(shout).contract),
+    ) == (
         "shout",
         "Says it louder.",
     )
@@ -64,7 +72,7 @@ def test_a_function_gets_text_if_it_says_so_and_bytes_otherwise(folder):
     assert serving.name_capability(load(f"{name}:tell_pid", path)) == "tell-pid"
     with pytest.raises(RunFailed, match="not UTF-8"):
         call(shout, b"\xff")
-    with pytest.raises(RunFailed, match="returned int, not bytes or str"):
+    with pytest.raises(RunFailed, match="expected bytes or str, got int"):
         call(load(f"{name}:number", path), b"")
 
 

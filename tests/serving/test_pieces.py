@@ -2,7 +2,7 @@
 
 from queue import SimpleQueue
 
-from econode.selling.calling import prepare
+from econode.selling.functions import Prepared
 from econode.selling.runs import Control
 
 
@@ -10,7 +10,7 @@ def run(function, emit):
     control = Control()
     control.emit = emit
     with control.as_current():
-        return prepare(function)(b"")
+        return Prepared(function)(b"")
 
 
 def test_many_small_pieces_go_together():

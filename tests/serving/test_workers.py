@@ -6,7 +6,8 @@ from contextlib import closing
 
 import pytest
 
-from econode.selling.calling import RunFailed, attempt, prepare
+from econode.selling.calling import RunFailed, attempt
+from econode.selling.functions import Prepared
 from econode.selling.runs import Control
 from econode.selling.serving import CannotServe, load
 from econode.selling.workers import Workers
@@ -59,7 +60,7 @@ def observe(run, text):
 
 
 def test_calls_end_as_in_this_process(workers, tmp_path):
-    here = prepare(load("evaluating:run", tmp_path))
+    here = Prepared(load("evaluating:run", tmp_path))
     for text in CALLS:
         assert observe(workers.run, text) == observe(here, text), text[:60]
 

@@ -154,6 +154,16 @@ class RatingBook(ForgivenessListener):
             put_newest(self._cached, id_, purchase, CACHED_PURCHASES_MAX)
         return purchase
 
+    async def list_hired(self, task: bytes) -> dict[str, RatedPurchase]:
+        """The purchases that this node's runs of a task have made, by id. Empty while the file
+        cannot be used, which an alarm reports."""
+        with suppress(Problem):
+            if any(each.hirer == task.hex() for each in self._unsaved_purchases.values()):
+                await self.save()
+            async with self._save_lock:
+                return {} if self._load_error else await self._store.read_hired(task.hex())
+        return {}
+
     def note_delivered(
         self, capability: str, seller: bytes, items: int, unplanned: int = 0
     ) -> None:

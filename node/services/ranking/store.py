@@ -19,9 +19,10 @@ _TABLES = (
     "CREATE TABLE records (capability TEXT PRIMARY KEY, sellers BLOB NOT NULL) STRICT",
     (
         "CREATE TABLE purchases (id TEXT NOT NULL UNIQUE, is_open INTEGER NOT NULL,"
-        " purchase BLOB NOT NULL) STRICT"
+        " hirer TEXT, purchase BLOB NOT NULL) STRICT"
     ),
     "CREATE INDEX open_purchases ON purchases (is_open) WHERE is_open",
+    "CREATE INDEX hired_purchases ON purchases (hirer) WHERE hirer IS NOT NULL",
 )
 
 Records = dict[bytes, TrackRecord]
@@ -31,7 +32,6 @@ Records = dict[bytes, TrackRecord]
 class OpenOrder(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The facts about an open task that decide whether it is ordered again elsewhere."""
 
-    committee: bytes
     request: bytes = b""
     """The JSON of a request for this task alone; empty if it is never ordered again."""
     invited: tuple[bytes, ...] = ()
@@ -39,13 +39,19 @@ class OpenOrder(msgspec.Struct, kw_only=True, omit_defaults=True):
     """The sellers that were left out of the auction, and are not known for wrong answers."""
     is_refused: bool = False
     is_stranded: bool = False
-    """Whether this node has cancelled the task, because all invited sellers had gone."""
+    """Whether this node has cancelled the task, because its sellers or its hirer had gone."""
+    is_bound: bool = False
+    """Whether the task is to be cancelled unless its hirer's run gives a result."""
 
 
 class RatedPurchase(msgspec.Struct, kw_only=True, omit_defaults=True):
     """One call or task of this buyer, or one input of a pack, with its rating so far."""
 
     capability: str
+    committee: bytes = b""
+    """The committee of a whole task."""
+    hirer: str = ""
+    """The run of this node's own agent that has ordered it, if one has."""
     seller: bytes = b""
     favourite: bytes = b""
     """The seller that was expected to win a task; empty if the auction alone decided."""
@@ -95,6 +101,13 @@ class RatingStore(LazyDatabase):
 
         return await self._run(read) if self.path.exists() else None
 
+    async def read_hired(self, hirer: str) -> dict[str, RatedPurchase]:
+        def read(db: sqlite3.Connection) -> dict[str, RatedPurchase]:
+            rows = db.execute("SELECT id, purchase FROM purchases WHERE hirer = ?", (hirer,))
+            return {id_: decode(data, type=RatedPurchase) for id_, data in rows}
+
+        return await self._run(read) if self.path.exists() else {}
+
     async def write(
         self, records: Mapping[str, Records | None], purchases: Mapping[str, RatedPurchase]
     ) -> None:
@@ -102,12 +115,15 @@ class RatingStore(LazyDatabase):
         encode = msgspec.msgpack.encode  # here, since the event loop goes on changing the values
         kept = [(name, encode(sellers)) for name, sellers in records.items() if sellers]
         dropped = [(name,) for name, sellers in records.items() if not sellers]
-        rows = [(id_, each.order is not None, encode(each)) for id_, each in purchases.items()]
+        rows = [
+            (id_, each.order is not None, each.hirer or None, encode(each))
+            for id_, each in purchases.items()
+        ]
 
         def write(db: sqlite3.Connection) -> None:
             db.executemany("REPLACE INTO records VALUES (?, ?)", kept)
             db.executemany("DELETE FROM records WHERE capability = ?", dropped)
-            db.executemany("REPLACE INTO purchases VALUES (?, ?, ?)", rows)
+            db.executemany("REPLACE INTO purchases VALUES (?, ?, ?, ?)", rows)
             db.execute(
                 "DELETE FROM purchases WHERE NOT is_open"
                 " AND rowid <= (SELECT max(rowid) FROM purchases) - ?",

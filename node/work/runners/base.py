@@ -16,6 +16,7 @@ from econode.selling import worker
 from node.home.capability import CapabilitySpec
 from node.work.context import RunContext
 from node.work.guests import Guests, Visit
+from node.work.hirers import Hirers
 from node.work.items import RunResult
 from node.work.limits import Limits
 from node.work.run_logs import RunLog
@@ -46,6 +47,7 @@ class RunnerContext:
     with, so one from an earlier generation must not be reused.
     """
     runners: list[Runner] = field(default_factory=list)
+    hirers: Hirers = field(default_factory=Hirers)
 
     def find(self, spec: CapabilitySpec, skip: Runner | None = None) -> Runner:
         """The first runner, other than `skip`, that handles the capability."""

@@ -20,6 +20,7 @@ HTTP_CONNECT_S_MAX = 10.0
 class Services(Runner):
     def __init__(self, shared: RunnerContext) -> None:
         super().__init__(shared)
+        self._hirers = shared.hirers
         self._connection_pools: dict[bytes, CallLines] = {}
 
     def handles(self, spec: CapabilitySpec) -> bool:
@@ -51,9 +52,10 @@ class Services(Runner):
         bytes_max = run.limits.output_bytes_max
         emit = run.context.emit
         if run.is_lent and run.name:  # a task for a program under `econode serve`
-            return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
+            with self._hirers.running(run.name.hex()):
+                return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
         if run.is_lent and emit:
-            lines = self._connection_pools.setdefault(run.spec.id, CallLines(url))
+            lines = self._connection_pools.setdefault(run.spec.id, CallLines(url, self._hirers))
             if (output := await lines.call(data, bytes_max, emit)) is not None:
                 return output
         return await call_service(self._client, url, data, run.name, bytes_max, emit=emit)
@@ -61,9 +63,10 @@ class Services(Runner):
     async def call_several(self, run: Run, items: Sequence[bytes]) -> list[RunResult] | None:
         if not run.takes_several:
             return None
-        if batch := run.fit(items):
+        if not (batch := run.fit(items)):
+            return []
+        with self._hirers.running((run.name or b"").hex()):
             return await call_hosted_several(self._client, run, batch)
-        return []
 
 
 def _make_tls_context() -> ssl.SSLContext:

@@ -5,6 +5,7 @@ from typing import Annotated, Literal
 
 from fastapi import Path, Query, Request, Response
 
+from econode.selling.runs import HIRER_HEADER
 from identity.keys import compute_peer_id, parse_peer_id
 from node.api.bodies import answer
 from node.api.checks import CommitteeName, check_peer
@@ -21,6 +22,7 @@ from node.routes.route import BYTES
 from node.schemas.service import CAPABILITY_CHARS_MAX
 from node.schemas.task_options import WRONG_COST_MAX
 from node.services.ranking.words import make_headers
+from node.work.hirers import Hirers
 from protocols.calls.rates import MICRO
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -88,11 +90,18 @@ class CallHandlers(Handlers):
         peers = after.split(",") if after else ()
         tried = tuple(parse_peer_id(check_peer("after", peer)) for peer in peers)
         wishes = CallWishes(make_call_id(), will_judge, wrong_cost, tried)
+        hirer = request.headers.get(HIRER_HEADER, "")
         if by == "stream":
             headers = _UNCHECKED | {"econode-result": wishes.id}
-            return CancellableResponse(partial(self._stream, name, data, wishes), BYTES, headers)
-        call = partial(self._call, request, name, data, wishes)
-        return CancellableResponse(call, BYTES, _UNCHECKED)
+            call = partial(self._stream, name, data, wishes)
+        else:
+            headers, call = _UNCHECKED, partial(self._call, request, name, data, wishes)
+
+        async def call_for_hirer(outlet: ResponseWriter) -> None:
+            with self._node.services[Hirers].calling(hirer):
+                await call(outlet)
+
+        return CancellableResponse(call_for_hirer if hirer else call, BYTES, headers)
 
     async def _call(
         self, request: Request, name: str, data: bytes, wishes: CallWishes, outlet: ResponseWriter

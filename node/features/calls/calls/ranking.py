@@ -12,6 +12,7 @@ from node.machine.clock import read_clock_ms
 from node.services.ranking import words
 from node.services.ranking.book import CALL_PREFIX, RatingBook, get_grant_id, make_demand
 from node.services.ranking.store import RatedPurchase
+from node.work.hirers import HIRER
 from protocols.calls.routing import SellerRecord
 from protocols.ranking.choice import Choice
 
@@ -110,6 +111,7 @@ class CallRanking:
             price=price,
             grant=get_grant_id(),
             rejecter=self.rejecter,
+            hirer=HIRER.get(),
         )
         self._book.put(self._wishes.id, purchase)
 

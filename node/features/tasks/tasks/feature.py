@@ -22,7 +22,13 @@ from protocols.task_logs import GiveTaskLog, WantTaskLog
 
 FEATURE = Feature(
     handlers=TaskHandlers,
-    per_node=(RunReports, lambda node: node.services[RunReports].links, make_lookup, UnreadResults),
+    per_node=(
+        RunReports,
+        lambda node: node.services[RunReports].links,
+        lambda node: node.executor.hirers,
+        make_lookup,
+        UnreadResults,
+    ),
     per_committee=(
         KeyGiver,
         TaskAgreements,

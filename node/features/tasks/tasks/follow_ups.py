@@ -7,6 +7,8 @@ A task that nobody checks gets a successor at another seller in these cases:
 - The invited sellers have failed or gone, and the ranking had left out others that may be good.
 
 From then on the task's id names its successor. At most one is opened, even across a crash.
+
+A task that one of this node's agents has ordered is cancelled if that run gives no result.
 """
 
 import logging
@@ -38,6 +40,7 @@ from node.schemas.service import TaskBatch
 from node.services.ranking.book import RatingBook
 from node.services.ranking.store import OpenOrder, RatedPurchase
 from node.services.trading import may_lack_own_operations
+from node.work.hirers import HIRER, Hirers
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import compute_retry_price_max
 from protocols.economy.model import Task
@@ -47,6 +50,7 @@ from protocols.step import Executed
 logger = logging.getLogger("econode.agent")
 
 _POLL_SECONDS = 1.0
+_CANCELLABLE = ("queued", "bid_commit", "bid_reveal", "lease")
 
 
 class FollowUps(Woken):
@@ -89,10 +93,14 @@ class FollowUps(Woken):
                 self._news = trio.Event()
                 for id_, purchase in self._list_own():
                     task = self._place.chain.state.books.tasks.get(bytes.fromhex(id_))
+                    is_orphan = self._follow_hirer(id_, purchase)
                     if task is None and self._is_ledger_current():
                         self._ending.add(id_)
                         nursery.start_soon(self._conclude, id_, purchase)
-                    elif task is not None and self._is_stranded(task, purchase):
+                    elif task is not None and (
+                        (is_orphan and task.stage in _CANCELLABLE)
+                        or self._is_stranded(task, purchase)
+                    ):
                         self._ending.add(id_)
                         nursery.start_soon(self._cancel, id_, purchase)
                 with trio.move_on_at(find_beat(_POLL_SECONDS)):
@@ -102,13 +110,26 @@ class FollowUps(Woken):
         return [
             (id_, purchase)
             for id_, purchase in self._book.open_tasks.items()
-            if purchase.order and purchase.order.committee == self._place.id
+            if purchase.order and purchase.committee == self._place.id
             if id_ not in self._ending
         ]
 
     def _is_ledger_current(self) -> bool:
         place = self._place
         return not (place.seat.catch_up.is_behind() or may_lack_own_operations(place))
+
+    def _follow_hirer(self, id_: str, purchase: RatedPurchase) -> bool:
+        """Whether the task's hirer has stopped without a result. One that has given its result
+        leaves its tasks to themselves."""
+        order, hirers = purchase.order, self._place.services[Hirers]
+        if order is None or not order.is_bound or hirers.is_running(purchase.hirer):
+            return False
+        if hirers.has_succeeded(purchase.hirer):
+            order.is_bound = False
+            self._book.put(id_, purchase)
+        else:
+            order.request = b""
+        return order.is_bound
 
     def _is_stranded(self, task: Task, purchase: RatedPurchase) -> bool:
         """Whether the task waits for sellers that have all gone, while a substitute is there."""
@@ -125,9 +146,10 @@ class FollowUps(Woken):
         return not any(map(is_present, waited_for)) and any(map(is_present, order.substitutes))
 
     async def _cancel(self, id_: str, purchase: RatedPurchase) -> None:
-        """Cancel a stranded task. Its end then leads to its successor."""
+        """Cancel a task, once. Its end then leads to its successor, if it still has a request."""
         assert purchase.order is not None
         purchase.order.is_stranded = True
+        purchase.order.is_bound &= bool(purchase.order.request)
         self._book.put(id_, purchase)
         task = bytes.fromhex(id_)
         try:
@@ -135,7 +157,7 @@ class FollowUps(Woken):
             self._jobs.note_fee(self._place, task)
             book = self._place.services[GrantBook]
             await (await purse.cancel(self._place, CancelTask(task), book, purchase.grant)).wait()
-        except EconodeError as error:  # a seller may have returned
+        except EconodeError as error:  # a seller may have returned, or delivered
             logger.info("task %s goes on waiting: %s", id_[:8], error, extra=_about(task))
         finally:
             self._ending.discard(id_)
@@ -175,6 +197,8 @@ class FollowUps(Woken):
         order.request = b""
         self._book.put(row.task.hex(), purchase)
         await self._book.save()
+        if order.is_bound:
+            HIRER.set(purchase.hirer)
         if purchase.grant is not None:
             book = self._place.services[GrantBook]
             purse.ASKER.set(purse.Asker(book, book.get(purchase.grant)))

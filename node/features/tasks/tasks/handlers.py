@@ -6,6 +6,7 @@ from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
 from econode.jobs.scheduler import TIMING_SAMPLES_MAX
+from econode.selling.runs import HIRER_HEADER
 from identity.schema import U63_MAX
 from node.api.bodies import answer, give_bytes, parse
 from node.api.checks import Amount, CommitteeName, HexCursor, PeerId, Prefix, Proof, TaskName
@@ -21,6 +22,7 @@ from node.schemas import service
 from node.schemas.task_options import TaskState
 from node.services.ranking.book import CALL_PREFIX, RatingBook
 from node.services.ranking.words import make_headers
+from node.work.hirers import Hirers
 from protocols.genesis import MAIN_COMMITTEE
 
 Anywhere = Annotated[
@@ -60,9 +62,10 @@ class TaskHandlers(Handlers):
         queue; submit the others again.
         """
         batch = parse(await request.body(), service.TaskBatch)
-        if anywhere and committee == MAIN_COMMITTEE:
-            return answer(await self._node.spreading.submit(batch))
-        return answer(await self._node.at(committee).submit_tasks(batch))
+        with self._node.services[Hirers].ordering(request.headers.get(HIRER_HEADER, "")):
+            if anywhere and committee == MAIN_COMMITTEE:
+                return answer(await self._node.spreading.submit(batch))
+            return answer(await self._node.at(committee).submit_tasks(batch))
 
     @handles(routes.LIST)
     async def _list(
@@ -90,6 +93,7 @@ class TaskHandlers(Handlers):
         actual_committee = await self._node.spreading.locate(committee, prefix)
         task_service = self._node.at(actual_committee)
         task = await task_service.task(prefix.lower())
+        task = replace(task, hires=await task_service.sum_hires(task.id))
         if paid:
             task = replace(task, paid=await task_service.read_cost(prefix.lower()))
         if proof:

@@ -23,6 +23,7 @@ from node.features.tasks.tasks.descriptions import describe_task, explain_no_res
 from node.features.tasks.tasks.disputes import DisputedResult, add_votes, read_disputed_result
 from node.features.tasks.tasks.failures import Failures
 from node.features.tasks.tasks.follow_ups import FollowUps
+from node.features.tasks.tasks.hires import sum_hires
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.items import Items, check_number, split_id
 from node.features.tasks.tasks.logs import read_task_log
@@ -122,6 +123,9 @@ class TaskService:
         if row.winner is None or (purchase := await self._ratings.find(row.task.hex())) is None:
             return "", ""
         return purchase.explain(row.winner), purchase.warning
+
+    async def sum_hires(self, prefix: str) -> service.Hires | None:
+        return await sum_hires(self._place, await self._find_task(prefix))
 
     async def read_cost(self, prefix: str) -> int | None:
         """The credits that an ended task cost its buyer; for an item, the cost of its whole

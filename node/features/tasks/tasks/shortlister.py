@@ -20,6 +20,7 @@ from node.schemas.service import TaskBatch, TaskRequest
 from node.services.ranking import words
 from node.services.ranking.book import RatingBook, get_grant_id
 from node.services.ranking.store import OpenOrder, RatedPurchase
+from node.work.hirers import HIRER
 from protocols.economy.operations.operation import TaskSpec
 from protocols.ranking.choice import Demand, Estimate
 
@@ -99,9 +100,14 @@ class Shortlister:
 
     def _describe(self, task: TaskRequest, shortlist: Shortlist) -> RatedPurchase:
         name, choice = shortlist.offering.chosen.name, shortlist.choice
-        order = OpenOrder(committee=self._place.id)
+        order = OpenOrder(is_bound=bool(HIRER.get()))
         purchase = RatedPurchase(
-            capability=name, grant=get_grant_id(), why=shortlist.why, order=order
+            capability=name,
+            committee=self._place.id,
+            hirer=HIRER.get(),
+            grant=get_grant_id(),
+            why=shortlist.why,
+            order=order,
         )
         if self._substitution is not None:
             purchase.rejecter = self._substitution.rejecter

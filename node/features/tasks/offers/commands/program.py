@@ -23,6 +23,7 @@ import trio
 
 from econode.formats.file_calls import find_extension
 from econode.formats.file_list import NamedFile, encode_with_files
+from econode.formats.schema_line import split_specification
 from econode.selling import rlimits
 from econode.selling.call_line import CALL
 from econode.selling.runs import Control, get_control
@@ -64,6 +65,8 @@ class Program:
     """For each test run so far, the SHA-256 of the sample input and of the result."""
     rehearse: Callable[[Path, bytes], bytes] | None = None
     """Runs the program on a sample file, as a test. Only a command with files has this."""
+    needs_sample: bool = False
+    """Whether the default sample does not suit it, so that it is tested only on the owner's."""
 
 
 @contextmanager
@@ -191,7 +194,8 @@ def _open_functions(
         limits.output_bytes_max,
         function.name,
         function.specification,
-        "" if function.takes_text else bytes_hint,
+        bytes_hint if function.takes_bytes else "",
+        needs_sample=split_specification(function.specification).input is not None,
     )
 
 

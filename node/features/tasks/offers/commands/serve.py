@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any, NamedTuple
 
 import typer
 
+from econode.formats.schema_line import join_specification, split_specification
 from node.commands.common import HomeOption, JsonOption, hint, open_client, open_home, show
 from node.commands.reading import read_peers
 from node.features.tasks.tasks.commands.inputs import read_file
@@ -224,9 +225,10 @@ def serve(
 ) -> None:
     """Share a model, or a function of yours.
 
-    Serves tasks until Ctrl-C, and prints each one. The function receives the input as bytes, or as
-    text if its parameter is annotated `str`, and returns bytes or text. It is tested first, and not
-    offered if it cannot run. The node must be running.
+    Serves tasks until Ctrl-C, and prints each one. The function may be async. Its annotations say
+    what it takes and returns: bytes, text, or values that travel as JSON. It is tested first, and
+    not offered if it cannot run; one that takes values is tested only with --sample. The node must
+    be running.
 
     If other agents offer the same capability as exact, they verify results by running it again.
     Otherwise the method is accepted: the requester decides how much of the price to pay.
@@ -422,10 +424,19 @@ def _offer(
             "limits": select_for_node(limit_overrides),
         }
         check_terms(terms["name"], terms["version"], terms["verification"], terms["answers"])
-        if terms["specification"] is None:
-            terms["specification"] = program.specification
+        specified = split_specification(program.specification)
+        if terms["specification"] is not None:
+            specified = specified._replace(text=terms["specification"])
+        terms["specification"] = join_specification(specified)
         verification = "votes" if terms["answers"] else terms["verification"]
-        if command is None:
+        if program.needs_sample and sample_path is None:
+            if cluster is not None:
+                raise typer.BadParameter(
+                    "give an input, since each worker of a cluster is tested first",
+                    param_hint="--sample",
+                )
+            verification = verification or "accepted"  # no bond rests on untested code
+        elif command is None:
             verification = try_program(program, sample, verification)
         else:
             verification = try_file_command(program, sample_path, verification)

@@ -2,10 +2,11 @@
 
 import sys
 from contextlib import nullcontext
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from econode.text.quantities import format_count
 from node.commands.common import (
     MAIN,
     PAGE_DEFAULT,
@@ -90,6 +91,9 @@ from node.features.tasks.tasks.commands.wishing import (
 )
 from node.machine.local_time import tell_day
 from node.text.shell import render_command
+
+if TYPE_CHECKING:
+    from node.schemas.service import Hires
 
 app = make_app("Submit tasks and fetch results.")
 
@@ -284,13 +288,15 @@ def show_task(
             return
         record = client.task(task)
         votes = describe_votes(client, record)
-    hidden = ("scores", "score", "holders") if votes else ()
+    hidden: tuple[str, ...] = ("scores", "score", "holders") if votes else ()
+    hidden += ("hires",)
     rows = [
         (name, _join_if_list(value))
         for name, value in msgspec.to_builtins(record).items()
         if value not in (None, "", [], ()) and not name.startswith("waiting") and name not in hidden
     ]
     rows += votes
+    rows += _describe_hires(record.hires) if record.hires else ()
     if record.waiting:
         rows.append(("waiting", tell_waiting(record)))
     if funding is None:
@@ -299,6 +305,13 @@ def show_task(
     rows += describe(funding)
     document = {**msgspec.to_builtins(record), "funding": msgspec.to_builtins(funding)}
     show(document, json, lambda: render_pairs(rows))
+
+
+def _describe_hires(hires: Hires) -> list[tuple[str, str]]:
+    orders = f"{format_count(hires.tasks, 'task')} and {format_count(hires.calls, 'call')}"
+    still_open = f", without {format_count(hires.open, 'open task')}" if hires.open else ""
+    earned = "nothing yet" if hires.earned is None else format_count(hires.earned, "credit")
+    return [("earned", earned), ("hired", f"{orders}, for {hires.cost:.15g} credits{still_open}")]
 
 
 def _join_if_list(value: Any) -> Any:
