@@ -15,10 +15,11 @@ import trio
 from fastapi import FastAPI
 from starlette.datastructures import Headers
 from starlette.routing import Route
-from starlette.types import Receive, Scope, Send
+from starlette.types import ASGIApp, Receive, Scope, Send
 
 from econode.connection import Connection
 from econode.gateways.mcp_access import connect_agent
+from econode.gateways.mcp_cancellation import CancellableCalls
 from node.logger.lines import about
 from node.machine.installation import check_extra, describe_extra
 from node.problem import Problem
@@ -45,7 +46,7 @@ class McpDoor:
         self._first_request = trio.Event()
         self._loading_finished = trio.Event()
         self._failure = ""
-        self._manager: StreamableHTTPSessionManager
+        self._app: ASGIApp
 
     def add(self, app: FastAPI) -> None:
         app.router.routes.append(Route(PATH, endpoint=self, methods=["POST"]))
@@ -67,14 +68,15 @@ class McpDoor:
             raise Problem("not-installed", self._failure, remedy=remedy, status=503)
         _, _, bearer_token = Headers(scope=scope)["authorization"].partition(" ")
         _TOKEN.set(bearer_token)
-        await self._manager.handle_request(scope, receive, send)
+        await self._app(scope, receive, send)
 
     async def _serve(self, url: str) -> None:
         await self._first_request.wait()
         try:
             # Loading takes a second; a thread keeps it from blocking the node.
-            self._manager = await trio.to_thread.run_sync(_load, partial(_connect, url))
-            async with self._manager.run():
+            manager = await trio.to_thread.run_sync(_load, partial(_connect, url))
+            self._app = CancellableCalls(manager.handle_request)
+            async with manager.run():
                 self._loading_finished.set()
                 await trio.sleep_forever()
         except Exception as error:  # no failure of the SDK may stop the node
