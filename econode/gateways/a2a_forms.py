@@ -4,9 +4,11 @@ states, results, errors and the agent card.
 The conversions are stateless: an A2A task id encodes both the node's task id and the A2A context.
 """
 
+import json
 import re
 from base64 import urlsafe_b64decode, urlsafe_b64encode
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Annotated
 
@@ -20,12 +22,16 @@ from a2a.utils.errors import (
     UnsupportedOperationError,
 )
 from a2a.utils.proto_utils import validate_proto_required_fields
-from google.protobuf.json_format import MessageToDict
+from google.protobuf.json_format import MessageToDict, ParseDict, SerializeToJsonError
+from google.protobuf.struct_pb2 import Value
 from pydantic import BaseModel, Field, ValidationError
 
 from econode import responses
 from econode.async_node import Document
 from econode.errors import Error, Refused
+from econode.formats.json_values import encode_value
+from econode.formats.schema_line import Specified
+from econode.gateways.json_limits import read_specification, read_value
 
 EXTENSION = "urn:econode:a2a:work:1"
 """The metadata key that holds an `Order` in a message, and a receipt in an artifact."""
@@ -33,7 +39,7 @@ PROTOCOL_VERSION = "1.0"
 SECONDS_MAX = 10**9
 CONTEXT_CHARS = 16
 """The length of a context id that is generated because the client sent none."""
-MEDIA_TYPES = ("text/plain", "application/octet-stream")
+TEXT, BYTES, JSON = MEDIA_TYPES = ("text/plain", "application/octet-stream", "application/json")
 _STATES: Mapping[str, a2a.TaskState] = {
     "opened": a2a.TASK_STATE_SUBMITTED,
     "bidding": a2a.TASK_STATE_SUBMITTED,
@@ -126,19 +132,25 @@ def read_order(message: a2a.Message, usual: Order | None) -> tuple[Order, bytes]
     return order, _read_input(message.parts)
 
 
-def _read_input(parts: Iterable[a2a.Part]) -> bytes:
-    part, *others = parts
-    if others:
-        raise InvalidParamsError(
-            f"expected a message with one part, the task's input, got {len(others) + 1} parts"
-        )
-    match part.WhichOneof("content"):
-        case "text":
-            return part.text.encode()
-        case "raw":
-            return part.raw
-        case other:
-            raise ContentTypeNotSupportedError(f"send the input as text or raw, not as {other}")
+def _read_input(parts: Sequence[a2a.Part]) -> bytes:
+    """Convert a message's parts to a task's input, without dropping any."""
+    kinds = [part.WhichOneof("content") for part in parts]
+    for kind in kinds:
+        if kind not in ("text", "raw", "data"):
+            raise ContentTypeNotSupportedError(
+                f"send the input as text, raw or data, not as {kind or 'an empty part'}"
+            )
+    if set(kinds) == {"text"}:
+        return "\n".join(part.text for part in parts).encode()
+    if kinds == ["raw"]:
+        return parts[0].raw
+    try:
+        if kinds != ["data"]:
+            return encode_value({"parts": [MessageToDict(part) for part in parts]})
+        value: object = MessageToDict(parts[0].data)
+        return value.encode() if isinstance(value, str) else encode_value(value)
+    except (ValueError, TypeError, SerializeToJsonError) as error:
+        raise InvalidParamsError(f"a data part is not JSON: {error}") from None
 
 
 def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
@@ -169,17 +181,22 @@ def make_status(name: TaskName, found: responses.Task) -> a2a.TaskStatus:
 def make_artifact(found: responses.Task, result: bytes) -> a2a.Artifact:
     """Wrap a task's result as an artifact, the A2A protocol's form of output. The metadata gives
     the task's id and price, the node that ran it, and whether the result was verified."""
-    try:
-        part = a2a.Part(text=result.decode(), media_type=MEDIA_TYPES[0])
-    except UnicodeDecodeError:
-        part = a2a.Part(raw=result, media_type=MEDIA_TYPES[1])
     artifact = a2a.Artifact(
-        artifact_id="result", name="result", parts=[part], extensions=[EXTENSION]
+        artifact_id="result", name="result", parts=[_make_part(result)], extensions=[EXTENSION]
     )
     receipt = {"task": found["id"], "price": found["price"], "executor": found["executor"]}
     receipt["checked"] = bool(found.get("checked"))
     artifact.metadata.update({EXTENSION: receipt})
     return artifact
+
+
+def _make_part(result: bytes) -> a2a.Part:
+    with suppress(ValueError):
+        return a2a.Part(data=ParseDict(read_value(result), Value()), media_type=JSON)
+    try:
+        return a2a.Part(text=result.decode(), media_type=TEXT)
+    except UnicodeDecodeError:
+        return a2a.Part(raw=result, media_type=BYTES)
 
 
 def make_card(
@@ -192,9 +209,18 @@ def make_card(
     extension = a2a.AgentExtension(
         uri=EXTENSION,
         description="In a message's metadata: the capability, budget and deadline. In an "
-        "artifact's metadata: the receipt, with task, price and executor.",
+        "artifact's metadata: the receipt, with task, price and executor. In `schemas`: the JSON "
+        "Schemas of input and result, by the skill's id.",
     )
-    extension.params.update({"order": Order.model_json_schema()})
+    skills = []
+    schemas = {}
+    for capability in offered:
+        specified = read_specification(capability.get("specification", ""))
+        skills.append(_make_skill(capability, specified))
+        sides = {"input": specified.input, "result": specified.result}
+        if known := {side: schema for side, schema in sides.items() if schema is not None}:
+            schemas[capability["id"]] = known
+    extension.params.update({"order": Order.model_json_schema(), "schemas": schemas})
     usage = "Each message must name a capability"
     if usual is not None:
         extension.params.update({"default": usual.model_dump()})
@@ -215,17 +241,24 @@ def make_card(
         security_requirements=[a2a.SecurityRequirement(schemes={"token": a2a.StringList()})],
         default_input_modes=MEDIA_TYPES,
         default_output_modes=MEDIA_TYPES,
-        skills=map(_make_skill, offered),
+        skills=skills,
     )
 
 
-def _make_skill(offered: Document) -> a2a.AgentSkill:
+def _make_skill(offered: Document, specified: Specified) -> a2a.AgentSkill:
     count = len(offered["agents"])
+    description = f"{offered['name']}, version {offered['version']}; agents offering it: {count}"
+    if specified.text:
+        # Quoted, since a model may read the card, and a seller must not speak for this agent.
+        quoted = json.dumps(specified.text, ensure_ascii=False)
+        description += f". Its sellers describe it as {quoted}"
     return a2a.AgentSkill(
         id=offered["id"],
         name=offered["name"],
-        description=f"{offered['name']}, version {offered['version']}; agents offering it: {count}",
+        description=description,
         tags=["work"],
+        input_modes=[] if specified.input is None else [JSON, TEXT],
+        output_modes=[] if specified.result is None else [JSON, TEXT],
     )
 
 

@@ -431,10 +431,10 @@ async def _fetch_result(node: AsyncNode, found: responses.Task) -> bytes | None:
 async def _pay(node: AsyncNode, found: responses.Task) -> responses.Task:
     """Pay for a task's result that no second node verifies, and return the task's new status."""
     with suppress(Refused):  # if this token may not pay, the task is paid at its timeout
-        body = {"paid_ppm": 1_000_000}
-        return cast(
-            responses.Task, await node.ask("POST", f"/v1/tasks/{found['id']}/answer", body=body)
-        )
+        # Nobody has seen the result yet, so the payment must not count as a rating.
+        path = f"/v1/tasks/{found['id']}/answer"
+        paid = await node.ask("POST", path, params={"judged": 0}, body={"paid_ppm": 1_000_000})
+        return cast(responses.Task, paid)
     return found
 
 

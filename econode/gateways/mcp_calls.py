@@ -35,7 +35,7 @@ class Call:
     returned_at: float = float("inf")
     lock: anyio.Lock = field(default_factory=anyio.Lock)
 
-    async def open(self, node: AsyncNode, capability: str, text: str, **terms: Any) -> bool:
+    async def open(self, node: AsyncNode, capability: str, data: str | bytes, **terms: Any) -> bool:
         """Submit the task for this tool call, or reuse the one already submitted unless it failed
         or expired.
 
@@ -48,7 +48,7 @@ class Call:
                     return False
                 self._reset()
             try:
-                self.task = await node.submit(capability, text, key=self.key, **terms)
+                self.task = await node.submit(capability, data, key=self.key, **terms)
             except Refused as refused:
                 if _proves_no_task_opened(
                     refused
