@@ -26,12 +26,12 @@ async def client(network):
 
 
 @asynccontextmanager
-async def open_http(node, token):
+async def open_http(node, token, **options):
     headers = {"authorization": f"Bearer {token}"}
     url = f"{node.client.info.api_url}/mcp"
     async with (
         httpx2.AsyncClient(headers=headers, timeout=60) as http,
-        Client(streamable_http_client(url, http_client=http)) as connected,
+        Client(streamable_http_client(url, http_client=http), **options) as connected,
     ):
         yield connected
 

@@ -44,11 +44,12 @@ def folder(network, tmp_path_factory):
         yield folder
 
 
-def test_an_mcp_client_sees_schemas_and_trades_values(network, folder):
+@pytest.mark.parametrize("mode", ["auto", "legacy"])
+def test_an_mcp_client_sees_schemas_and_trades_values(network, folder, mode):
     node = network.nodes[0]
 
     async def hire():
-        async with open_http(node, node.home.load_token()) as client:
+        async with open_http(node, node.home.load_token(), mode=mode) as client:
             offers = (await call(client, "find_agents"))["capabilities"]
             (offer,) = [offer for offer in offers if offer["name"] == "stock"]
             assert offer["specification"] == "Counts an item."
