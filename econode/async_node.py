@@ -25,6 +25,7 @@ from econode.client.memory import AsyncMemory
 from econode.client.once import Once, do_once
 from econode.client.script_terms import choose_terms
 from econode.client.tracing import trace_call, trace_each
+from econode.client.verdicts import read_verdict
 from econode.errors import Error
 from econode.formats.script import ScriptResult, pack, unpack
 from econode.formats.subject import Subject
@@ -212,7 +213,7 @@ class AsyncNode:
         Returns:
             The `seller`, and its numbers of `right` and `wrong` answers to this capability.
         """
-        body = {"result": calls.find_id(result), "right": bool(right)}
+        body = {"result": calls.find_id(result), "right": read_verdict(right)}
         return cast(responses.Rated, await self._caller.ask_json("POST", "/v1/ratings", body=body))
 
     def call_stream(self, capability: str, data: Input) -> AsyncGenerator[bytes, None]:

@@ -8,13 +8,15 @@ majority. An earlier attempt is a previous run of the same job, whose tasks are 
 """
 
 import re
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 from urllib.parse import unquote
 
 from econode.client.caller import Caller
+from econode.client.verdicts import Accept as Accept
+from econode.client.verdicts import judge
 from econode.errors import (
     InputRejected,
     NotAccepted,
@@ -50,9 +52,6 @@ _PPM_PER_PERCENT = 10_000
 Input: TypeAlias = object
 """A task's input: bytes, a string (sent as UTF-8), the `pathlib.Path` of a file, or a value that is
 sent as JSON: JSON's types, dataclasses and pydantic models."""
-Accept = Callable[[ValueBytes], bool]
-"""A function that gets an unverified result, as bytes with a `value`, and returns whether it is
-right."""
 
 
 class Result(ValueBytes):
@@ -452,7 +451,9 @@ class OpenTask:
         else:
             results = enumerate(await self._fetch_items(caller))
             outputs = {index: payload for index, (status, payload) in results if status == OUTPUT}
-        self.refused = {index for index, data in outputs.items() if not accept(ValueBytes(data))}
+        self.refused = {
+            index for index, data in outputs.items() if not await judge(accept, ValueBytes(data))
+        }
         self.judged = len(outputs)
         return outputs.keys()
 

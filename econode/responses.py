@@ -487,6 +487,19 @@ class TaskScore(TypedDict):
     score: int
 
 
+class Hires(TypedDict):
+    """The tasks and calls that this node's agent has ordered while it ran a task, and the balance.
+
+    `cost` is in credits, and lacks the ordering fees and the tasks that are still `open`. `earned`
+    is what the task has paid this node; None until it has ended."""
+
+    tasks: int
+    calls: int
+    open: int
+    cost: float
+    earned: int | None
+
+
 class Task(TypedDict):
     """The state of one task, as recorded in the committee's log.
 
@@ -548,6 +561,7 @@ class Task(TypedDict):
     committee: str | None
     needs: str
     why: str
+    hires: Hires | None
 
 
 class Concern(TypedDict):

@@ -35,6 +35,7 @@ ALLOWED = {
     "the model ": "it comes from a hub, which may be out of reach",
     "only with a real model server": "MODEL_SERVERS names one, as the nightly job `codex` does",
     "only with real models": "MODEL_COPIES names a folder of them, and they need half an hour",
+    "only with other frameworks": "FRAMEWORKS_PYTHON has pydantic-ai and openai-agents",
     "only with codex": "the nightly job `codex` has it",
     "there is no curl or jq": "curl and jq are system packages, which only root can install",
     "no git": "a source archive can be tested without it",

@@ -10,6 +10,7 @@ from typing import Any
 from urllib.parse import quote
 
 from econode.client.caller import Caller
+from econode.client.verdicts import judge
 from econode.errors import Error, InputRejected, NoAnswer, NotAccepted, Refused
 from econode.formats.failure_codes import RETRIES_MAX
 from econode.formats.value_bytes import ValueBytes
@@ -59,14 +60,14 @@ async def call(
     retries: int,
     wrong_cost: float | None,
 ) -> CallResult:
-    if not 0 <= retries <= RETRIES_MAX:
-        raise Error("invalid-option", f"expected 0 to {RETRIES_MAX}, got {retries}", "retries")
+    if retries not in range(RETRIES_MAX + 1):
+        raise Error("invalid-option", f"expected 0 to {RETRIES_MAX}, got {retries!r}", "retries")
     content = read_input(data)
     params = {"by": "call", "will_judge": bool(accept) or None, "wrong_cost": wrong_cost}
     result = await _buy(caller, capability, content, params, key)
     tried = []
     while accept is not None:
-        is_right = bool(accept(result))
+        is_right = await judge(accept, result)
         await caller.ask_json("POST", "/v1/ratings", body={"result": result.id, "right": is_right})
         if is_right:
             break

@@ -293,6 +293,82 @@ def test_a_favourite_cannot_raise_its_price_above_those_that_it_has_beaten(bazaa
     assert node.run("greedy", "a", budget=100).price <= 20
 
 
+@both_ways
+def test_an_async_judge_is_awaited_and_a_word_is_no_verdict(bazaar, node, way):
+    name = f"awaited-{way}"
+    bazaar.sell("bob", name, lie, 1)
+
+    async def judge(result):
+        await anyio.sleep(0)
+        return is_true(result)
+
+    async def order():
+        async with econode.connect(bazaar.lab.folder / BUYER) as buyer:
+            with pytest.raises(econode.NotAccepted):
+                await getattr(buyer, way)(name, "a", accept=judge)
+
+    anyio.run(order)
+    with pytest.raises(TypeError, match="expected True or False as the verdict, got 'wrong'"):
+        node.rate(getattr(node, way)(name, "a"), "wrong")
+    assert bazaar.read_counts(name) == {"bob": (0, 1)}
+
+
+def test_a_seller_that_unanswered_results_block_is_told_and_passed_over(bazaar, node):
+    bazaar.sell("bob", "blocked", bytes.upper, 1, jobs=8)
+    tasks = [node.submit("blocked", str(number)) for number in range(8)]
+    with bazaar.lab.connect("bob") as bob:
+
+        def read_obstacle():
+            return bob.ask("GET", "/v1/offers")["offers"][0]["obstacle"]
+
+        wait_until(lambda: "8 of its results are unanswered" in read_obstacle(), "the notice", 60)
+    bazaar.sell("cy", "blocked", bytes.upper, 5, doc="Yells.")
+    result = node.run("blocked", "a")
+    assert (result.executor, "results are unanswered" in result.why) == (bazaar.ids["cy"], True)
+    for task in tasks:
+        node.wait(task)
+    assert node.plan("blocked")["favourite"] == bazaar.ids["bob"]
+
+
+def test_a_judged_map_keeps_to_the_cheaper_of_two_honest_sellers(bazaar, node):
+    bazaar.sell("bob", "honest", bytes.upper, 3)
+    bazaar.sell("cy", "honest", bytes.upper, 10)
+    results = [done.result for done in node.map("honest", ["a"] * 200, accept=is_true)]
+    assert sum(result.price for result in results) < 1.5 * 3 * 200
+
+
+def test_a_damaged_file_of_ratings_stays_as_it_is_and_stops_no_order(bazaar):
+    lab, path = bazaar.lab, bazaar.lab.folder / "di" / "ratings.sqlite3"
+
+    def restart(content):
+        stop_all([lab.nodes.pop("di")])
+        path.write_bytes(content)
+        bazaar.owners.switch_on("di")
+        lab.wait_trading("di")
+
+    restart(b"garbage" * 1_000)
+    bazaar.sell("bob", "damaged", bytes.upper, 1)
+    lab.wait_offer("di", "damaged", bazaar.ids["bob"])
+    with lab.connect("di") as node:
+        assert node.call("damaged", "a") == (result := node.run("damaged", "a")) == b"A"
+        with pytest.raises(econode.Refused, match=r"ratings\.sqlite3"):
+            node.rate(result, True)
+        assert any("ratings" in alarm for alarm in node.ask("GET", "/v1/status")["alarms"])
+    assert path.read_bytes() == b"garbage" * 1_000
+    restart(b"")
+
+
+def test_a_second_seller_is_paid_within_the_limit_of_the_token(bazaar, node):
+    bazaar.sell("bob", "limited", fail, 2)
+    bazaar.sell("cy", "limited", bytes.upper, 50, doc="Yells.")
+    body = {"name": "small", "may": "trade", "limit": 30}
+    token = node.ask("POST", "/v1/tokens", body=body)["secret"]
+    with econode.connect(bazaar.lab.folder / BUYER, token=token) as app:
+        with pytest.raises(econode.InputRejected):
+            app.run("limited", "a")
+    assert node.run("limited", "a") == b"A"
+
+
 def test_wrong_calls_earn_no_reputation(bazaar, node):
     def count_delivered():
         params = {"account": bazaar.ids["di"]}

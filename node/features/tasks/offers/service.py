@@ -8,6 +8,7 @@ import msgspec
 import trio
 
 from econode.selling.pricing import BY_PROGRAM
+from node.agents.blocked import USUAL_ANSWER_MS, explain_block
 from node.agents.offers import LEASE_SECONDS, Loan, Offers
 from node.agents.samples import Samples
 from node.agents.trials import Trials
@@ -162,6 +163,14 @@ class OfferService:
                 return place.services[Penalties].explain_strike(strike)
         return self._node.executor.health.get_obstacle(capability)
 
+    def _find_block(self) -> str:
+        me = self._node.key.public
+        blocks = (
+            explain_block(place.chain.state.books, me, place.estimate_agreed_ms() - USUAL_ANSWER_MS)
+            for place in self._node.places.values()
+        )
+        return next(filter(None, blocks), "")
+
     async def list(self) -> tuple[schemas.Offer, ...]:
         await trio.lowlevel.checkpoint()
         return tuple(map(self._describe, self._offers.loans.values()))
@@ -292,7 +301,7 @@ class OfferService:
             ),
             under_way=self._offers.count_under_way(loan),
             withdrawn=loan.is_withdrawn,
-            obstacle=self._find_obstacle(id_),
+            obstacle=self._find_obstacle(id_) or self._find_block(),
             on_trial=self._node.services[Trials].is_pending(id_),
             warning="; ".join(filter(None, warnings)),
             strategy=choose_strategy(self._node.config.agent, loan.item),

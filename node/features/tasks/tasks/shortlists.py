@@ -15,6 +15,7 @@ import msgspec
 from crdt.facts.resources import AVOIDED_MAX
 from crdt.facts.tasks import Mechanism
 from econode.runtime.function_call import ACCEPTED_CAPABILITY, CAPABILITY
+from node.agents.blocked import USUAL_ANSWER_MS, explain_block
 from node.agents.supply import is_held_to_price
 from node.features.tasks.tasks.specs import Offering, add_run_time
 from node.place import Place
@@ -74,6 +75,8 @@ class Shortlist:
     offering: Offering
     choice: Choice | None = None
     price_max: int | None = None
+    block: str = ""
+    """Why a seller was left out whatever its record and price, if one was."""
 
     @property
     def mechanism(self) -> Mechanism | None:
@@ -82,7 +85,8 @@ class Shortlist:
 
     @property
     def why(self) -> str:
-        return words.explain_choice(self.choice) if self.choice else words.BY_AUCTION
+        why = words.explain_choice(self.choice) if self.choice else words.BY_AUCTION
+        return f"{why}; {self.block}" if self.block else why
 
 
 def make_shortlist(
@@ -100,14 +104,21 @@ def make_shortlist(
     if not (is_ranked and place.committee.rules.drawn_bidders):
         return Shortlist(offerings[0])
     asks = _collect_asks(place, offerings, sketch)
+    books, delivered_by_ms = place.chain.state.books, place.estimate_agreed_ms() - USUAL_ANSWER_MS
+    blocks = {key: explain_block(books, key, delivered_by_ms) for key in asks}
+    asks = {key: ask for key, ask in asks.items() if not blocks[key]} or asks
     if not (prices := _select_affordable(place, first.name, asks, sketch)):
         return Shortlist(offerings[0])
     choice = place.services[RatingBook].rank(first.name).choose(prices, sketch.demand)
+    is_busy = loads is not None and loads[choice.favourite.seller] > 0
+    if is_busy and choice.is_by_records and sketch.budget is None:
+        choice = _drop_dear(choice)
     if len(offerings) > 1 and loads is not None:
         choice = _spread(place, choice, asks, loads)
     ask = asks[choice.favourite.seller]
     offering = _narrow(place, ask.offering, choice, is_strict=sketch.substitution is not None)
-    return Shortlist(offering, choice, _limit_price(choice, asks))
+    block = next(filter(None, blocks.values()), "")
+    return Shortlist(offering, choice, _limit_price(choice, asks), block)
 
 
 def _limit_price(choice: Choice, asks: Mapping[bytes, _Ask]) -> int | None:
@@ -158,18 +169,30 @@ def _select_affordable(
     return good
 
 
+def _is_similar(rival: Estimate, favourite: Estimate) -> bool:
+    """As with a default budget, a rival may ask half as much again."""
+    return 2 * rival.price <= 3 * favourite.price
+
+
+def _drop_dear(choice: Choice) -> Choice:
+    """An auction passes a busy seller over at any price, so the dear rivals must stay out."""
+    dear = tuple(each for each in choice.invited if not _is_similar(each, choice.favourite))
+    invited = tuple(each for each in choice.invited if each not in dear)
+    return replace(choice, invited=invited, passed_over=(*choice.passed_over, *dear))
+
+
 def _spread(
     place: Place, choice: Choice, asks: Mapping[bytes, _Ask], loads: Counter[bytes]
 ) -> Choice:
     """Pass a task on from a busy favourite to an invited seller of another id, which no auction
-    can do. As with a default budget, that seller may ask half as much again."""
+    can do."""
     agents, favourite = place.chain.state.books.agents, choice.favourite
 
     def count_waves(each: Estimate) -> int:
         slots = agents[each.seller].slots.get(asks[each.seller].offering.chosen.id, 1)
         return loads[each.seller] // slots
 
-    similar = (each for each in choice.invited if 2 * each.price <= 3 * favourite.price)
+    similar = (each for each in choice.invited if _is_similar(each, favourite))
     best = min(similar, key=lambda x: (count_waves(x), x.price, x is not favourite))
     is_passed_on = asks[best.seller].offering is not asks[favourite.seller].offering
     return replace(choice, favourite=best, reason="free") if is_passed_on else choice

@@ -6,7 +6,7 @@ checked. An ask is a seller's price. A market, the trade in one capability, may 
 time. A light node holds no ledger, and fetches the offers from the members.
 """
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Iterable, Sequence
 from contextlib import suppress
 from typing import cast
@@ -17,7 +17,7 @@ from crdt.directory import Directory
 from crdt.facts import Offered, Verification, decode_fact
 from crdt.tasks import NO_BID, TaskRow, find_failure_code
 from econode.formats import failure_codes
-from identity.keys import compute_peer_id
+from node.agents.blocked import explain_block
 from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
 from node.features.tasks.tasks.capability_names import list_names
@@ -65,8 +65,8 @@ class Waits:
         self._names: dict[bytes, str] = {}
         self._former_names: dict[bytes, str] = {}
         self._seller_counts: Counter[bytes] = Counter()
-        self._unanswered: dict[bytes, list[bytes]] | None = None
-        """By seller, the tasks whose results wait for their buyers; None until it is needed."""
+        self._blocks: dict[bytes, str] = {}
+        """By capability, the explanations that were needed so far."""
 
     def get_name(self, capability: bytes) -> str:
         """The capability's name in current offers, else the former name that `load_former_names`
@@ -147,21 +147,12 @@ class Waits:
     def _explain_unanswered(self, capability: bytes) -> str:
         """Name a seller that may take no more tasks, since buyers have not answered its results."""
         books = self._chain.state.books
-        if self._unanswered is None:
-            self._unanswered = defaultdict(list)
-            for task in books.tasks.values():
-                if task.stage == "acceptance" and task.executor and task.requester in task.waiting:
-                    self._unanswered[task.executor].append(task.id)
-        for seller, tasks in self._unanswered.items():
-            agent = books.agents.get(seller)
-            offers_it = agent and any(each.id == capability for each in agent.capabilities)
-            if offers_it and len(tasks) >= books.count_awards_max(seller):
-                return (
-                    f"agent {compute_peer_id(seller)} takes no more tasks while {len(tasks)} of its"
-                    " results are unanswered. Their buyers answer by `econode task accept`, as for"
-                    f" task {tasks[0].hex()[:12]}; otherwise each is paid at its deadline"
-                )
-        return ""
+        if capability not in self._blocks:
+            agents = books.agents.items()
+            sellers = (key for key, x in agents if any(y.id == capability for y in x.capabilities))
+            blocks = (explain_block(books, seller) for seller in sellers)
+            self._blocks[capability] = next(filter(None, blocks), "")
+        return self._blocks[capability]
 
     def _explain_checks(self, row: TaskRow) -> str:
         task = self._chain.state.books.tasks.get(row.task)
@@ -193,7 +184,7 @@ class Waits:
         if (state.position, state.books) == self._cached_for:  # light nodes rebuild their state
             return
         self._names = list_names(state)
-        self._unanswered = None
+        self._blocks = {}
         self._seller_counts = Counter(item.id for _, items in state.offers() for item in items)
         self._cached_for = (state.position, state.books)
 
