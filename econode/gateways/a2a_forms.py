@@ -140,17 +140,24 @@ def _read_input(parts: Sequence[a2a.Part]) -> bytes:
             raise ContentTypeNotSupportedError(
                 f"send the input as text, raw or data, not as {kind or 'an empty part'}"
             )
+    try:
+        return encode_parts(parts)
+    except (ValueError, TypeError, SerializeToJsonError) as error:
+        raise InvalidParamsError(f"a data part is not JSON: {error}") from None
+
+
+def encode_parts(parts: Sequence[a2a.Part]) -> bytes:
+    """Convert parts to an input or a result. Raises ValueError, TypeError or SerializeToJsonError
+    if a data part is not JSON."""
+    kinds = [part.WhichOneof("content") for part in parts]
     if set(kinds) == {"text"}:
         return "\n".join(part.text for part in parts).encode()
     if kinds == ["raw"]:
         return parts[0].raw
-    try:
-        if kinds != ["data"]:
-            return encode_value({"parts": [MessageToDict(part) for part in parts]})
-        value: object = MessageToDict(parts[0].data)
-        return value.encode() if isinstance(value, str) else encode_value(value)
-    except (ValueError, TypeError, SerializeToJsonError) as error:
-        raise InvalidParamsError(f"a data part is not JSON: {error}") from None
+    if kinds != ["data"]:
+        return encode_value({"parts": [MessageToDict(part) for part in parts]})
+    value: object = MessageToDict(parts[0].data)
+    return value.encode() if isinstance(value, str) else encode_value(value)
 
 
 def make_task(name: TaskName, found: responses.Task, result: bytes | None) -> a2a.Task:
