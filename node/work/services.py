@@ -32,8 +32,10 @@ from econode.selling.serving import (
 from node.text.causes import name_cause
 from node.work.context import Emit
 from node.work.limits import Limits
+from node.work.openapi_bodies import BYTES
 from node.work.run_logs import RunLog
 from node.work.runners.base import Run
+from node.work.service_errors import read_invalid_fields
 
 LOG_POLL_SECONDS = 0.5
 """The time between two requests for the standard error of a hosted program's run."""
@@ -43,8 +45,9 @@ LOG_TIMEOUT_SECONDS = 2.0
 _TRANSIENT_STATUSES = (429, 502, 503, 504)
 _LIMIT_NAMES = frozenset(field.name for field in fields(Limits))
 _REPLY_OVERHEAD_BYTES = 32
+_ERROR_BYTES_MAX = 4 << 20
 _Failure = tuple[str, str, bool, str | None, str | None]
-_NO_COMPRESSION = {"accept-encoding": "identity"}
+NO_COMPRESSION = {"accept-encoding": "identity"}
 
 
 class _LogFollower:
@@ -65,12 +68,12 @@ class _LogFollower:
 
     async def fetch(self) -> bool:
         """Fetch the new part of the log. Returns False if the program serves no log."""
-        headers = _NO_COMPRESSION | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
+        headers = NO_COMPRESSION | {TASK_HEADER: self._name.hex(), LOG_HEADER: str(self.offset)}
         with trio.move_on_after(LOG_TIMEOUT_SECONDS), suppress(httpx.HTTPError):
             async with self._client.stream("GET", self._url, headers=headers) as response:
                 if LOG_HEADER not in response.headers:
                     return False
-                self._log.errors.write(await _read_body(response, TAIL_BYTES_MAX))
+                self._log.errors.write(await read_body(response, TAIL_BYTES_MAX))
                 self.offset = _read_number(response.headers, LOG_HEADER)
                 progress_ppm = _read_number(response.headers, PROGRESS_HEADER)
                 self._log.progress_ppm = min(progress_ppm, 1_000_000)
@@ -155,13 +158,14 @@ async def call_service(
     response_headers: httpx.Headers | None = None,
     item_count: int = 0,
     emit: Emit | None = None,
+    content_type: str = BYTES,
 ) -> bytes:
     """POST `data` to a service, and return the response's body. Raises RunFailed.
 
     `response_headers` receives the response's headers, and `emit` the body's pieces as they arrive.
     If `item_count` is not 0, `data` holds that many inputs.
     """
-    headers = _NO_COMPRESSION | {"content-type": "application/octet-stream"}
+    headers = NO_COMPRESSION | {"content-type": content_type}
     if name:
         headers[TASK_HEADER] = name.hex()
     if item_count:
@@ -174,14 +178,12 @@ async def call_service(
             is_uncompressed = response.headers.get("content-encoding", "identity") == "identity"
             if not response.is_success:
                 may_forward = is_uncompressed and _is_meant_for_buyer(response)
-                body = await _read_body(response, DETAIL_CHARS_MAX) if may_forward else b""
-                raise _convert_error_response(
-                    response, body[:DETAIL_CHARS_MAX].decode(errors="replace")
-                )
+                body = await read_body(response, _ERROR_BYTES_MAX) if may_forward else b""
+                raise _convert_error_response(response, body)
             if not is_uncompressed:
                 raise RunFailed("refused", "the service compressed its answer")
             is_streaming = emit is not None
-            output = await _read_body(response, output_bytes_max, emit)
+            output = await read_body(response, output_bytes_max, emit)
     except httpx.TimeoutException as error:
         is_transient = isinstance(error, httpx.ConnectTimeout)
         raise RunFailed("timeout", f"{type(error).__name__}: {error}", is_transient) from None
@@ -194,7 +196,7 @@ async def call_service(
     return output
 
 
-async def _read_body(response: httpx.Response, size_max: int, emit: Emit | None = None) -> bytes:
+async def read_body(response: httpx.Response, size_max: int, emit: Emit | None = None) -> bytes:
     """The body; it is cut off soon after `size_max` bytes."""
     body = bytearray()
     with trio.CancelScope() as read_scope:
@@ -216,15 +218,18 @@ def _is_meant_for_buyer(response: httpx.Response) -> bool:
     return FAILURE_HEADER in response.headers or response.status_code in REJECTING_STATUSES
 
 
-def _convert_error_response(response: httpx.Response, body: str) -> RunFailed:
+def _convert_error_response(response: httpx.Response, content: bytes) -> RunFailed:
     """Convert an error response to RunFailed. A hosted program states the kind of failure in
     headers (see `econode.selling.serving`). For any other service the HTTP status decides.
     """
     headers = response.headers
+    body = content[:DETAIL_CHARS_MAX].decode(errors="replace")
     status = response.status_code
     status_text = f"the service answered {status}"
     is_transient = status in _TRANSIENT_STATUSES
     if FAILURE_HEADER not in headers:
+        if status == 422 and (invalid := read_invalid_fields(content)):
+            return invalid
         rejection = f"http {status}" if status in REJECTING_STATUSES else None
         return RunFailed(
             "refused", f"{status_text}: {body}" if body else status_text, is_transient, rejection

@@ -12,6 +12,7 @@ from node.home.capability import CapabilitySpec
 from node.work.call_lines import CallLines
 from node.work.items import RunResult
 from node.work.runners.base import Run, Runner, RunnerContext
+from node.work.service_route import ServiceRoute
 from node.work.services import call_hosted, call_hosted_several, call_service
 
 HTTP_CONNECT_S_MAX = 10.0
@@ -22,6 +23,11 @@ class Services(Runner):
         super().__init__(shared)
         self._hirers = shared.hirers
         self._connection_pools: dict[bytes, CallLines] = {}
+        self._routes: dict[str, ServiceRoute] = {}
+
+    def get_route(self, url: str) -> ServiceRoute:
+        """The route of an owner's service, with all that its responses have shown so far."""
+        return self._routes.setdefault(url, ServiceRoute(url))
 
     def handles(self, spec: CapabilitySpec) -> bool:
         return spec.kind == "http"
@@ -51,10 +57,12 @@ class Services(Runner):
         url = str(run.spec.target)
         bytes_max = run.limits.output_bytes_max
         emit = run.context.emit
-        if run.is_lent and run.name:  # a task for a program under `econode serve`
+        if not run.is_lent:
+            return await self.get_route(url).call(self._client, data, run.name, bytes_max, emit)
+        if run.name:  # a task for a program under `econode serve`
             with self._hirers.running(run.name.hex()):
                 return await call_hosted(self._client, run, data, bytes_max, httpx.Headers())
-        if run.is_lent and emit:
+        if emit:
             lines = self._connection_pools.setdefault(run.spec.id, CallLines(url, self._hirers))
             if (output := await lines.call(data, bytes_max, emit)) is not None:
                 return output
