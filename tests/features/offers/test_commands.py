@@ -54,6 +54,9 @@ SERVER = Path(__file__).parents[2] / "serving" / "mcp_server.py"
             "the MCP server has no tool sub",
         ),
         (("--mcp", f"{sys.executable} {SERVER}", "--tool", "add"), 1, "a JSON object with a, b"),
+        (("--a2a", "ftp://127.0.0.1/"), 1, "is not an http:// or https:// URL"),
+        (("--a2a", "ftp://127.0.0.1/", "--judge", "x"), 2, "cannot have a judge"),
+        (("--a2a", "ftp://127.0.0.1/", "--limit", "cpu_s=5"), 1, "cannot be enforced"),
         (("--http", "ftp://127.0.0.1/", "--name", "x"), 1, "is not an http:// or https:// URL"),
     ],
 )

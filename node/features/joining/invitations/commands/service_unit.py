@@ -30,7 +30,7 @@ _SETTINGS = (
 )
 """The variables that the node, or an installer that it starts, reads."""
 _UNNEEDED = re.compile(
-    r"ECONODE_(HOME|GIT|KEY|PASSPHRASE|INVITATION|MODEL_KEY)(_FILE)?|UV_PUBLISH_.*"
+    r"ECONODE_(HOME|GIT|KEY|PASSPHRASE|INVITATION|MODEL_KEY|A2A_TOKEN)(_FILE)?|UV_PUBLISH_.*"
 )
 """Variables that only a command needs. Most are secrets, which should not be copied needlessly."""
 _VARIABLE_LINE = re.compile(r'^Environment="(\w+)=.*', re.MULTILINE)

@@ -46,11 +46,11 @@ def _parse_key(option: str, kind: str) -> str:
             where="--limit",
             remedy=f"the keys are {', '.join(_KEYS)}",
         )
-    if key in rlimits.KEYS and kind in ("http", "mcp"):
+    if key in rlimits.KEYS and kind in ("http", "mcp", "a2a"):
         raise Problem(
             "invalid-option",
-            f"the limit {key} cannot be enforced for a server (HTTP or MCP): the node can limit"
-            " only a task's time and the sizes of its input and output",
+            f"the limit {key} cannot be enforced for a server (HTTP, MCP or A2A): the node can"
+            " limit only a task's time and the sizes of its input and output",
             where="--limit",
             remedy="limit the server's process where it is started",
         )

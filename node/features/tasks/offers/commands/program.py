@@ -7,6 +7,7 @@ scores other sellers' results. A command with files takes and returns files by p
 
 import hashlib
 import logging
+import os
 import secrets
 import shlex
 import tempfile
@@ -40,8 +41,10 @@ from node.problem import Problem
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Limits, Outcome, Reason, read_limits
 from node.work.runners.files import run_measured
+from node.work.runners.services import Services
+from node.work.service_route import ServiceRoute
 
-Kind = Literal["function", "command", "http", "mcp"]
+Kind = Literal["function", "command", "http", "mcp", "a2a"]
 _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
 """A shell script that starts a command in the user's folder, so that relative paths work."""
 
@@ -50,8 +53,8 @@ _IN_FOLDER = 'cd "$1" && shift && exec "$@"'
 class Program:
     """The function, command or URL that `econode serve` calls for each task.
 
-    For a Python function or an MCP tool, `name` and `specification` hold its own name and
-    description, which are the defaults for the offer.
+    For a Python function, an MCP tool or an A2A agent, `name` and `specification` hold its own name
+    and description, which are the defaults for the offer.
     """
 
     run: Run
@@ -67,6 +70,12 @@ class Program:
     """Runs the program on a sample file, as a test. Only a command with files has this."""
     needs_sample: bool = False
     """Whether the default sample does not suit it, so that it is tested only on the owner's."""
+    route: ServiceRoute | None = None
+    """The route of an HTTP service, whose content type the sample may reveal."""
+    first_outcome: bytes | RunFailed | None = None
+    """The outcome for the sample, if it has been run already."""
+    notice: str = ""
+    """A line for the owner to read before the test."""
 
 
 @contextmanager
@@ -90,6 +99,8 @@ def open_program(
             yield _open_file_command(stack, target, command, jobs, limits)
         elif kind == "mcp":
             yield _open_tool(stack, target, tool, limits)
+        elif kind == "a2a":
+            yield _open_agent(stack, target, limits)
         else:
             yield open_processes(stack, kind, targets, jobs, limits, own or {}, Path.cwd())
 
@@ -136,7 +147,7 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
     differ and the user chose no method, `accepted` is returned. Raises Problem if the program
     fails, or if the user chose `exact` and the results differ.
     """
-    first = _run_sample(program, sample)
+    first = _run_sample(program, sample, program.first_outcome)
     if verification not in (None, "exact") or _run_sample(program, sample) == first:
         return verification
     if verification is None:
@@ -149,16 +160,14 @@ def try_program(program: Program, sample: bytes, verification: str | None) -> st
     )
 
 
-def _run_sample(program: Program, sample: bytes) -> bytes:
-    outcome = attempt(program.run, sample)
+def _run_sample(program: Program, sample: bytes, outcome: bytes | RunFailed | None = None) -> bytes:
+    if outcome is None:
+        outcome = attempt(program.run, sample)
     if isinstance(outcome, RunFailed):
-        hint = program.hint if str(outcome).startswith(("TypeError", "AttributeError")) else ""
         raise Problem(
             "cannot-serve",
             f"the program failed on the sample of {len(sample)} bytes: {outcome}",
-            remedy=f"raise the limit: --limit {outcome.limit}=VALUE"
-            if outcome.limit
-            else f"fix the program{hint}, or give an input that it accepts: --sample FILE",
+            remedy=_choose_remedy(program, outcome),
         )
     if len(outcome) > program.output_bytes_max:
         raise Problem(
@@ -170,6 +179,20 @@ def _run_sample(program: Program, sample: bytes) -> bytes:
     input_digest = hashlib.sha256(sample).hexdigest()
     program.tried.append(OfferSample(input_digest, hashlib.sha256(outcome).hexdigest()))
     return outcome
+
+
+def _choose_remedy(program: Program, failed: RunFailed) -> str:
+    if failed.limit:
+        return f"raise the limit: --limit {failed.limit}=VALUE"
+    if program.route is not None and (failed.rejection or "").startswith("json-rpc"):
+        return (
+            "sell an A2A agent with --a2a URL, and an MCP tool with --mcp URL; for another JSON-RPC"
+            " service, give a request that it accepts: --sample FILE"
+        )
+    if program.route is not None and failed.reason == "refused":
+        return "check the URL, and give a body that the route accepts, such as JSON: --sample FILE"
+    hint = program.hint if str(failed).startswith(("TypeError", "AttributeError")) else ""
+    return f"fix the program{hint}, or give an input that it accepts: --sample FILE"
 
 
 def _open_functions(
@@ -212,6 +235,28 @@ def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) 
     return Program(mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification)
 
 
+def _open_agent(stack: ExitStack, url: str, limits: Limits) -> Program:
+    """Read the card of the A2A agent at `url`."""
+    _make_spec("http", url, Path.cwd())  # checks the URL
+    check_extra("a2a", "a2a")
+    from econode.gateways import a2a_agent_forms as forms
+    from econode.gateways.a2a_agent import TOKEN_VARIABLE, A2aAgent
+
+    token = os.environ.get(TOKEN_VARIABLE, "")
+    agent = A2aAgent(url, token, limits.wall_s, limits.output_bytes_max)
+    stack.callback(agent.close)
+    ignored = ", ".join(map(repr, agent.ignored_urls))
+    return Program(
+        agent.run,
+        None,
+        limits.output_bytes_max,
+        forms.name_agent(agent.card),
+        forms.describe_agent(agent.card),
+        needs_sample=not forms.takes_text(agent.card),
+        notice=ignored and f"the card names {ignored}; requests go to the host and port of --a2a",
+    )
+
+
 def _open_services(
     stack: ExitStack,
     kind: Literal["command", "http"],
@@ -226,7 +271,10 @@ def _open_services(
     executor = Executor(specs, limits, jobs * len(specs), Path(scratch), folder)
     token = stack.enter_context(_run_in_thread(executor))
     runs = [partial(_run, executor, token, spec.id) for spec in specs]
-    return Program(runs[0], runs[1] if len(runs) > 1 else None, limits.output_bytes_max)
+    (services,) = (runner for runner in executor.list_runners() if isinstance(runner, Services))
+    route = services.get_route(targets[0]) if kind == "http" else None
+    judge = runs[1] if len(runs) > 1 else None
+    return Program(runs[0], judge, limits.output_bytes_max, route=route)
 
 
 def parse_file_command(text: str | None, params: list[str]) -> FileCommand | None:

@@ -40,7 +40,18 @@ CommandOption = Annotated[
 HttpOption = Annotated[
     str | None,
     typer.Option(
-        metavar="URL", help="Serve your HTTP service, which receives each input as a POST."
+        metavar="URL",
+        help="Serve your HTTP service, which receives each input as a POST with the content type"
+        " that it needs.",
+    ),
+]
+A2aOption = Annotated[
+    str | None,
+    typer.Option(
+        "--a2a",
+        metavar="URL",
+        help="Serve your A2A agent, with the name and description on its card. Its bearer token,"
+        " if any, goes in the variable ECONODE_A2A_TOKEN. Needs the extra `a2a`.",
     ),
 ]
 McpOption = Annotated[
@@ -200,6 +211,7 @@ def serve(
     http: HttpOption = None,
     mcp: McpOption = None,
     tool: ToolOption = None,
+    a2a: A2aOption = None,
     name: NameOption = None,
     version: VersionOption = "1",
     specification: SpecificationOption = None,
@@ -242,6 +254,7 @@ def serve(
       econode serve model:train --dask tcp://127.0.0.1:8786
       econode serve mood:label --answers glad,sad,angry
       econode serve --mcp "python weather.py" --tool forecast --sample city.json
+      econode serve --a2a http://127.0.0.1:9999
       econode serve --openai http://127.0.0.1:8080/v1 --permanent
     """
     program_options = (
@@ -250,6 +263,7 @@ def serve(
         http,
         mcp,
         tool,
+        a2a,
         specification,
         price,
         verification,
@@ -271,7 +285,7 @@ def serve(
     if openai is not None:
         model_terms = _parse_model_terms(model, name, token_price, jobs, buyers)
         return _sell_models(openai, model_terms, permanent, withdraw, home, json)
-    kind, target = _select_target(function, command, http, mcp)
+    kind, target = _select_target(function, command, http, mcp, a2a)
     _check_option_combinations(kind, name, tool, judge, verification if tolerance is None else None)
     sample_input = SAMPLE if sample is None else read_file(sample)
     _check_dask(kind, dask)
@@ -390,6 +404,7 @@ def _offer(
         try_file_command,
         try_program,
     )
+    from node.features.tasks.offers.commands.service_trial import try_route
 
     kind, target, judge, tool, dask, limits, command, sample_path, price = source
     if command and (dask or judge or terms["answers"]):
@@ -429,6 +444,10 @@ def _offer(
             specified = specified._replace(text=terms["specification"])
         terms["specification"] = join_specification(specified)
         verification = "votes" if terms["answers"] else terms["verification"]
+        if program.notice:
+            hint(program.notice, as_json)
+        if program.route is not None:
+            program = try_route(program, program.route, sample, sample_path is None)
         if program.needs_sample and sample_path is None:
             if cluster is not None:
                 raise typer.BadParameter(
@@ -436,6 +455,7 @@ def _offer(
                     param_hint="--sample",
                 )
             verification = verification or "accepted"  # no bond rests on untested code
+            hint("not tested, since it takes no plain text; --sample FILE tests it", as_json)
         elif command is None:
             verification = try_program(program, sample, verification)
         else:
@@ -468,18 +488,19 @@ def _check_dask(kind: str, address: str | None) -> None:
 
 
 def _select_target(
-    function: str | None, command: str | None, http: str | None, mcp: str | None
+    function: str | None, command: str | None, http: str | None, mcp: str | None, a2a: str | None
 ) -> tuple[Kind, str]:
     targets: dict[Kind, str | None] = {
         "function": function,
         "command": command,
         "http": http,
         "mcp": mcp,
+        "a2a": a2a,
     }
     chosen = [(kind, target) for kind, target in targets.items() if target is not None]
     if len(chosen) != 1:
         raise typer.BadParameter(
-            "give one of these: module:function, --command, --http, --mcp, --openai",
+            "give one of these: module:function, --command, --http, --mcp, --a2a, --openai",
             param_hint="MODULE:FUNCTION",
         )
     return chosen[0]
@@ -497,10 +518,10 @@ def _check_option_combinations(
         )
     if tool is not None and kind != "mcp":
         raise typer.BadParameter("--tool needs --mcp", param_hint="--tool")
-    if judge is not None and kind == "mcp":
+    if judge is not None and kind in ("mcp", "a2a"):
         raise typer.BadParameter(
-            "an MCP tool cannot have a judge: its results are exact or accepted (verified by"
-            " running the task again, or by the requester), never scored",
+            "an MCP tool or A2A agent cannot have a judge: its results are exact or accepted"
+            " (verified by running the task again, or by the requester), never scored",
             param_hint="--judge",
         )
     if verification == "judged" and judge is None:
