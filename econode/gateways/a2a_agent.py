@@ -118,7 +118,7 @@ class A2aAgent:
             self._may_stream = False
             if control.task == CALL:  # only a caller has seen the text
                 detail = "the agent's result is not the text that it streamed; call it again"
-                raise RunFailed("crashed", detail, is_passing=True)
+                raise RunFailed("crashed", detail)
         return result
 
     def close(self) -> None:
@@ -258,7 +258,9 @@ def _convert_error(error: BaseException) -> RunFailed:
         limit = "input_bytes_max" if status == 413 else None
         is_transient = status in _TRANSIENT_STATUSES
         return RunFailed("refused", _describe_status(status), is_transient, limit=limit)
-    if isinstance(cause, httpx.TransportError):
+    if isinstance(cause, httpx.ConnectError | httpx.ConnectTimeout):
         detail = f"no connection to the agent: {str(cause) or type(cause).__name__}"
         return RunFailed("unreachable", detail, is_passing=True)
+    if isinstance(cause, httpx.TransportError):  # as agents of A2A 0.3 do after an exception
+        return RunFailed("crashed", "the agent broke off its response; its log may have the cause")
     return RunFailed("crashed", f"the agent failed: {type(error).__name__}: {error}")
