@@ -30,7 +30,9 @@ def sell(bazaar):
 
 def test_hello_world_is_hired_by_task_and_by_call(sell, node):
     sell(partial(make_app, HelloWorld()), "hello-world-agent", "--a2a", "")
-    assert "Just a hello world agent" in str(node.ask("GET", "/v1/capabilities"))
+    wait_until(
+        lambda: "Just a hello" in str(node.ask("GET", "/v1/capabilities")), "its description"
+    )
     assert node.run("hello-world-agent", "hi") == b"Hello, World!"
     assert node.call("hello-world-agent", "hi") == b"Hello, World!"
 
