@@ -41,7 +41,7 @@ setup-market: .venv/project.stamp .venv/market.stamp ## The same as setup, with 
 setup-mcp: .venv/project.stamp .venv/mcp.stamp ## The same as setup, with what `econode mcp` needs
 	@:
 
-setup-a2a: .venv/project.stamp .venv/a2a.stamp ## The same as setup, with what `econode a2a` needs
+setup-a2a: .venv/project.stamp .venv/a2a.stamp ## The same as setup, with what `econode a2a` and `serve --a2a` need
 	@:
 
 setup-otel: .venv/project.stamp .venv/otel.stamp ## The same as setup, with what sends spans to OpenTelemetry

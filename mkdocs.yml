@@ -100,6 +100,7 @@ nav:
           - reference/git.md
           - reference/container.md
           - reference/offers.md
+          - reference/agent-functions.md
           - reference/ranking.md
           - reference/agents.md
       - Memory:

@@ -49,7 +49,7 @@ _LATE_RATINGS_MAX = 32
 _PPM = 1_000_000
 _PPM_PER_PERCENT = 10_000
 
-Input: TypeAlias = object
+Input: TypeAlias = Any
 """A task's input: bytes, a string (sent as UTF-8), the `pathlib.Path` of a file, or a value that is
 sent as JSON: JSON's types, dataclasses and pydantic models."""
 

@@ -31,7 +31,7 @@ ECONODE_ORDER = (
     # The client's transport, which sends one request.
     *("client.quiet", "client.quiet_clients", "client.authorities", "client.address"),
     *("client.decoding", "client.call_socket", "client.transport", "client.plain_transport"),
-    "client.committee_watch",
+    *("client.committee_watch", "client.verdicts"),
     *("client.caller", "client.namespace", "client.blobs", "client.files", "client.wishing"),
     # Tasks, from their inputs to their results.
     *("jobs.record", "jobs.scheduler", "jobs.feeder", "outcomes", "jobs", "work", "graphs"),

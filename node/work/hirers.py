@@ -32,11 +32,11 @@ class Hirers:
 
     @contextmanager
     def running(self, name: str) -> Iterator[None]:
-        """The block is the run. Any exception, a cancellation too, ends its orders."""
+        """The block is the run. Any exception ends its orders."""
         calls = self._calls[name] = set()
         try:
             yield
-        except BaseException:
+        except BaseException:  # a cancellation too
             put_newest(self._stopped_at, name, trio.current_time(), _REMEMBERED_MAX)
             for scope in calls:
                 scope.cancel()

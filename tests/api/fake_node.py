@@ -45,6 +45,7 @@ from node.problem import Problem, not_found
 from node.schemas import service
 from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers
+from node.work.hirers import Hirers
 from protocols.committee import compute_faults, compute_quorum
 from protocols.genesis import Genesis
 from tests.api.fake_answers import FakeAnswers
@@ -105,6 +106,7 @@ class FakeNode(FakeViews):
             Readers: SimpleNamespace(
                 catch_up=trio.lowlevel.checkpoint, everybody=False, list_accounts=dict
             ),
+            Hirers: Hirers(),
             AgreedPrices: SimpleNamespace(list_refused=list),
             AuctionService: self.auctions,
             TaskPlanner: self.auctions,
@@ -359,6 +361,9 @@ class FakeNode(FakeViews):
 
     async def answer_task(self, prefix: str, paid_ppm: int, judged: int | None) -> service.Task:
         return await self._end_task(prefix, "settled", f"paid {paid_ppm}")
+
+    async def sum_hires(self, prefix: str) -> None:
+        return None
 
     async def explain_award(self, prefix: str) -> tuple[str, str]:
         return "it has won the auction", ""

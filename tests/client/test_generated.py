@@ -160,7 +160,7 @@ def test_each_method_is_annotated_with_the_response_of_its_route():
         parameters = inspect.signature(method).parameters.values()
         needed = [x for x in parameters if x.default is x.empty and x.kind != x.VAR_KEYWORD]
         with pytest.raises(Sent) as sent:
-            next(method(*({} if each.name == "payments" else "ID" for each in needed)))
+            next(method(*({} if each.name in ("payments", "right") else "ID" for each in needed)))
         verb, path = sent.value.args
         content = paths[path.replace("ID", "{prefix}")][verb]["responses"]["200"]["content"]
         assert re.findall(r"schemas/(\w+)", str(content))[0] == kind.__name__, name

@@ -28,7 +28,7 @@ def exits_politely(data):
     sys.exit(3)
 
 
-def returns_number(data):
+def returns_number(data) -> str:
     return 3
 
 

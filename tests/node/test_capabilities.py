@@ -79,7 +79,7 @@ async def test_default_capability_runs_in_a_worker(tmp_path: Path) -> None:
     [
         ("raises", Reason.CRASHED, "ValueError: no [31m luck xxx"),
         ("exits_politely", Reason.CRASHED, "SystemExit: 3"),
-        ("returns_number", Reason.CRASHED, "returned int"),
+        ("returns_number", Reason.CRASHED, "expected bytes or str, got int"),
         ("exits", Reason.CRASHED, "exit code 7"),
         ("segfaults", Reason.CRASHED, "SIGSEGV"),
         ("floods_output", Reason.OUTPUT, "2097152"),

@@ -350,7 +350,8 @@ def test_a_damaged_file_of_ratings_stays_as_it_is_and_stops_no_order(bazaar):
     bazaar.sell("bob", "damaged", bytes.upper, 1)
     lab.wait_offer("di", "damaged", bazaar.ids["bob"])
     with lab.connect("di") as node:
-        assert node.call("damaged", "a") == (result := node.run("damaged", "a")) == b"A"
+        result = node.run("damaged", "a")
+        assert node.call("damaged", "a") == result == b"A"
         with pytest.raises(econode.Refused, match=r"ratings\.sqlite3"):
             node.rate(result, True)
         assert any("ratings" in alarm for alarm in node.ask("GET", "/v1/status")["alarms"])
@@ -363,9 +364,9 @@ def test_a_second_seller_is_paid_within_the_limit_of_the_token(bazaar, node):
     bazaar.sell("cy", "limited", bytes.upper, 50, doc="Yells.")
     body = {"name": "small", "may": "trade", "limit": 30}
     token = node.ask("POST", "/v1/tokens", body=body)["secret"]
-    with econode.connect(bazaar.lab.folder / BUYER, token=token) as app:
-        with pytest.raises(econode.InputRejected):
-            app.run("limited", "a")
+    app = econode.connect(bazaar.lab.folder / BUYER, token=token)
+    with app, pytest.raises(econode.InputRejected):
+        app.run("limited", "a")
     assert node.run("limited", "a") == b"A"
 
 

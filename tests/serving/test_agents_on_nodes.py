@@ -46,7 +46,7 @@ def test_the_program_of_a_builder_of_agents(sell, node):
     for order in (node.run, node.call):
         with pytest.raises(econode.InputRejected, match="1: Input should be a valid integer"):
             order("digit", [3, "4"])
-    assert [done.result.value for done in node.map("digit", [[1], [1]])] == [1, 1]
+    assert [done.result.value for done in node.map("digit", [[], []])] == [0, 0]
 
 
 def test_values_of_random_types_arrive_equal_by_task_and_by_call(sell, node):
@@ -89,7 +89,7 @@ def chain(bazaar, sell, request):
     async def inner(number: int) -> int:
         events.append("begun")
         try:
-            await asyncio.sleep(0 if number else 1_000)
+            await asyncio.sleep(0 if number else 1_000)  # simulated work
         except asyncio.CancelledError:
             events.append("cancelled")
             raise

@@ -214,7 +214,6 @@ class OpenTasks:
             finished, unfinished = (
                 ([], []) if tracked.is_needless else await opened.fetch_outcomes(self._caller)
             )
-            outcomes: list[tuple[Any, Result | Error]]
             outcomes = [(done.input, done.outcome) for done in finished if done.input]
         except Error as error:
             if is_unanswered(error):
