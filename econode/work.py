@@ -368,7 +368,7 @@ def read_input(given: Input) -> bytes:
         return Path(given).read_bytes()
     if not isinstance(given, Number):  # NumPy's numbers are buffers too
         with suppress(TypeError):
-            return bytes(memoryview(given))  # type: ignore[arg-type]
+            return bytes(memoryview(given))
         if hasattr(given, "__bytes__"):
             return bytes(given)
     if hasattr(given, "read"):
