@@ -168,7 +168,7 @@ class Capability(Generic[P, R]):
             remedy = "use text, bytes, JSON's types, dataclasses or pydantic models"
             where = getattr(function, "__name__", "")
             raise Error("cannot-serve", str(error), where=where, remedy=remedy) from None
-        default_sample = SAMPLE if contract.input is None else None
+        default_sample = SAMPLE if contract.schemas.input is None else None
         self._sample = default_sample if sample is None else read_input(sample)
         self._warning = ""
         self._terms = {

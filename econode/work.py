@@ -11,6 +11,7 @@ import os
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
+from io import IOBase
 from numbers import Number
 from os import PathLike
 from pathlib import Path
@@ -371,7 +372,7 @@ def read_input(given: Input) -> bytes:
             return bytes(memoryview(given))
         if hasattr(given, "__bytes__"):
             return bytes(given)
-    if hasattr(given, "read"):
+    if isinstance(given, IOBase):
         raise TypeError("expected an input, got an open file: pass file.read(), or a pathlib.Path")
     return encode_value(given)
 

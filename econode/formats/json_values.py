@@ -6,6 +6,7 @@ values give equal bytes, since sellers of an exact capability are compared byte 
 
 import dataclasses
 import json
+from collections import deque
 from collections.abc import Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -13,6 +14,8 @@ from decimal import MAX_PREC, Context, Decimal
 from enum import Enum
 from math import isfinite
 from typing import Any
+
+from econode.formats.model_dumps import dump_model
 
 MARK = b" \t\n"
 """Tells the number 5 from the text "5", with no need to know the seller's types. It is white space,
@@ -52,7 +55,7 @@ def _simplify(value: Any) -> Any:
             return int(value) if value.is_integer() else value
         case str() | int():
             return value
-        case list() | tuple():
+        case list() | tuple() | deque():
             return [_simplify(item) for item in value]
         case Mapping():
             return _simplify_mapping(value)
@@ -80,7 +83,9 @@ def _simplify_key(key: object) -> str:
 def _simplify_object(value: Any) -> Any:
     kind = type(value)
     if hasattr(kind, "model_dump"):
-        return _simplify(value.model_dump(by_alias=True, round_trip=True))
+        return _simplify(dump_model(value))
+    if hasattr(kind, "get_secret_value"):
+        raise ValueError("it contains a secret; to send that, use its `get_secret_value()`")
     if dataclasses.is_dataclass(kind):
         fields = dataclasses.fields(value)
         return {field.name: _simplify(getattr(value, field.name)) for field in fields}

@@ -1,14 +1,16 @@
 """Checks inputs and results against a Python type, and gives that type's JSON Schema."""
 
 import json
+from collections import deque
 from collections.abc import Iterator
-from functools import cached_property, lru_cache
+from functools import cached_property, lru_cache, partial
 from typing import Any, Literal, NewType
 
 from pydantic import ConfigDict, TypeAdapter, ValidationError
 from pydantic.json_schema import GenerateJsonSchema
 
-from econode.formats.json_values import is_value
+from econode.formats.json_values import encode_json, is_value
+from econode.formats.model_dumps import dump_comparably
 from econode.plain_text import decode
 
 FAULTS_MAX = 3
@@ -62,7 +64,7 @@ class TypedJson:
         is_text = not is_value(data) and self.admits_text
         text = json.dumps(data.decode()) if is_text else decode(data)
         try:
-            return self._adapter.validate_json(text)
+            return self._adapter.validate_json(text, by_name=True)
         except ValidationError as error:
             raise ValueError(_name_faults(error)) from None
 
@@ -70,16 +72,28 @@ class TypedJson:
         """A result with only the fields that the type declares. Raises ValueError if it is not of
         that type."""
         try:
-            checked = self._adapter.validate_python(value)
+            checked = self._adapter.validate_python(_sort_sets(value), by_name=True)
         except ValidationError as error:
             raise ValueError(_name_faults(error)) from None
-        return self._adapter.dump_python(checked, by_alias=True, warnings="error")
+        return dump_comparably(
+            partial(self._adapter.dump_python, checked, by_alias=True, warnings="error")
+        )
 
 
 @lru_cache(128)
 def _build(_spelling: str, kind: Any, is_strict: bool) -> TypedJson:
     """`int | float` equals `float | int`, but reads differently: hence the spelling in the key."""
     return TypedJson(kind, is_strict=is_strict)
+
+
+def _sort_sets(value: Any) -> Any:
+    """Replace sets by sorted lists, before a check turns them into lists in an order of chance."""
+    kind = type(value)
+    if kind in (set, frozenset):
+        return sorted(map(_sort_sets, value), key=encode_json)
+    if kind is dict:
+        return {key: _sort_sets(item) for key, item in value.items()}
+    return kind(map(_sort_sets, value)) if kind in (list, tuple, deque) else value
 
 
 def _list_kinds(schema: dict[str, Any], named: dict[str, Any], seen: set[str]) -> Iterator[str]:

@@ -11,6 +11,7 @@ function for a buyer, without a task or an auction.
 """
 
 import contextlib
+import itertools
 import json
 import socket
 import threading
@@ -26,6 +27,11 @@ PROTOCOL = "econode-calls"
 LENGTH_BYTES = 4
 CALL = "call"
 """Used instead of a task's id in the report on a direct call."""
+
+
+def name_call(line: str, number: int) -> str:
+    """The name by which a call's own orders refer to it. Both ends count a line's calls from 0."""
+    return f"{line}.{number}"
 
 
 def make_frame(data: bytes) -> bytes:
@@ -45,16 +51,16 @@ def make_reply(outcome: bytes | RunFailed) -> bytes:
 
 class Line:
     """Runs the calls that arrive on one connection, by passing each input to `answer`. A separate
-    thread reads the connection, so that closing it cancels a call that is running. `hirer` is
-    the node's name for each of them."""
+    thread reads the connection, so that closing it cancels a call that is running. `name` is
+    the node's name for the line, if it has given one."""
 
     def __init__(
         self,
         connection: socket.socket,
         answer: Callable[[bytes, Control], bytes | RunFailed],
-        hirer: str,
+        name: str,
     ) -> None:
-        self._hirer = hirer
+        self._name = name
         self._connection = connection
         self._answer = answer
         self._calls: SimpleQueue[tuple[bytes, Control] | None] = SimpleQueue()
@@ -77,13 +83,13 @@ class Line:
                 self._connection.shutdown(socket.SHUT_RDWR)
 
     def _read(self, source: BufferedIOBase, size_max: int) -> None:
-        control = Control()
+        control, numbers = Control(), itertools.count()
         with contextlib.suppress(OSError, ValueError):  # ValueError: closed meanwhile
             while len(head := source.read(LENGTH_BYTES)) == LENGTH_BYTES:
                 size = int.from_bytes(head, "big")
                 if size > size_max or len(data := source.read(size)) < size:
                     break
-                control = Control(CALL, self._hirer)
+                control = Control(CALL, self._name and name_call(self._name, next(numbers)))
                 self._calls.put((data, control))
         control.cancel()
         self._calls.put(None)

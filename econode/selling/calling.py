@@ -48,7 +48,7 @@ _MACHINE_ERRNOS = frozenset(
 _MACHINE_CLASS = re.compile(
     r"\w*(MemoryError|Connect(ion\w*)?Error|Timeout\w*)|BrokenPipeError|ImportError"
     r"|ModuleNotFoundError|KeyboardInterrupt|BrokenProcessPool|gaierror|SSLError"
-    r"|RunInterrupted"
+    r"|RunInterrupted|TooSlowError"
 )
 """Names of exception classes that point to the machine rather than the input. Names are matched
 because libraries define their own classes, such as httpx.ConnectError."""

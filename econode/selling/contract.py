@@ -23,6 +23,7 @@ SCHEMAS_CHARS_MAX = 15_000
 """A specification holds 16,384 characters, and its text needs some."""
 _NO_SCHEMAS = Specified("")
 _NONE = type(None)
+_TEXT_SPELLINGS = (str, "str", "'str'")
 _BINARY = (bytes, bytearray, memoryview)
 _STREAMS = (
     *(abc.Generator, abc.Iterator, abc.Iterable),
@@ -33,7 +34,7 @@ _VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 @dataclass(frozen=True, slots=True)
 class Contract:
-    """The types of a function. `input` and `result` are None where it has text or bytes."""
+    """The types of a function. `input` and `result` are None where nothing is checked."""
 
     takes_text: bool = False
     input: "TypedJson | None" = None
@@ -97,16 +98,19 @@ def read_contract(function: Callable[..., Any]) -> Contract:
     if not parameters:
         raise TypeError("it has no parameter for the input")
     resolve = partial(_resolve, _find_globals(function))
+    is_narrowed = _has_narrow_wrapper(function)
     named = [each for each in parameters if each.kind not in _VARIADIC]
-    is_named = any(
+    is_named = not is_narrowed and any(
         each.default is each.empty and (each is not parameters[0] or each.kind is each.KEYWORD_ONLY)
         for each in named
     )
     taken = _join(named, resolve) if is_named else resolve(parameters[0].annotation)
     is_binary = any(map(_is_binary, _list_choices(taken)))
-    is_typed = taken is not str and not (is_binary and _is_plain(taken))
+    # Release 0.7.0 gave bytes to any other spelling, so that needs a schema and thus a new id.
+    takes_text = not is_named and parameters[0].annotation in _TEXT_SPELLINGS
+    is_typed = not takes_text and not (is_binary and _is_plain(taken))
     try:
-        returned = resolve(signature.return_annotation)
+        returned = Any if is_narrowed and not is_typed else resolve(signature.return_annotation)
     except TypeError:
         if is_typed:
             raise
@@ -116,6 +120,8 @@ def read_contract(function: Callable[..., Any]) -> Contract:
         returned = (get_args(returned) or (Any,))[0 if is_stream else -1]
     input_type, input_schema = _describe("input", taken) if is_typed else (None, None)
     result_type, schema = (None, None) if _is_plain(returned) else _describe("result", returned)
+    if takes_text and schema is not None:  # so that a value is rejected, and not read as text
+        input_type = _describe("input", str)[0]
     if schema is not None and is_stream:
         schema = _describe("result", list[returned])[1]  # type: ignore[valid-type]
     schemas = Specified("", input_schema, schema)
@@ -123,7 +129,7 @@ def read_contract(function: Callable[..., Any]) -> Contract:
         raise TypeError(f"its JSON Schemas have {size} characters, and {SCHEMAS_CHARS_MAX} fit")
     choices = list(_list_choices(returned))
     return Contract(
-        takes_text=taken is str,
+        takes_text=takes_text,
         input=input_type,
         is_named=is_named,
         result=result_type,
@@ -150,6 +156,18 @@ def _read_signature(function: Callable[..., Any]) -> inspect.Signature:
 
         return inspect.signature(function, annotation_format=Format.FORWARDREF)
     return inspect.signature(function)
+
+
+def _has_narrow_wrapper(function: Any) -> bool:
+    """Whether a decorator takes a single argument, and so supplies any others itself. It may also
+    convert the result."""
+    while hasattr(function, "__wrapped__"):
+        code = getattr(function, "__code__", None)
+        is_variadic = code and code.co_flags & (inspect.CO_VARARGS | inspect.CO_VARKEYWORDS)
+        if code and not is_variadic and code.co_argcount - inspect.ismethod(function) == 1:
+            return True
+        function = function.__wrapped__
+    return False
 
 
 def unwrap(function: Callable[..., Any]) -> Any:

@@ -7,11 +7,12 @@ call. The other end is `econode.selling.call_line`.
 import secrets
 import select
 from base64 import b64encode
+from itertools import count
 from urllib.parse import unquote, urlsplit
 
 import trio
 
-from econode.selling.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame
+from econode.selling.call_line import LENGTH_BYTES, PATH, PROTOCOL, make_frame, name_call
 from econode.selling.calling import RunFailed, make_output_failure
 from econode.selling.runs import HIRER_HEADER
 from node.text.causes import name_cause
@@ -29,6 +30,7 @@ class _Line:
     def __init__(self, stream: trio.SocketStream) -> None:
         self.stream = stream
         self.name = f"line-{secrets.token_hex(8)}"
+        self.numbers = count()
         self._unread = bytearray()
 
     async def upgrade(self, credentials: str) -> bool:
@@ -98,7 +100,7 @@ class CallLines:
             return None
         outcome = None
         try:
-            with self._hirers.running(line.name):
+            with self._hirers.running(name_call(line.name, next(line.numbers))):
                 if isinstance(outcome := await line.call(data, bytes_max, emit), RunFailed):
                     raise outcome
         except trio.BrokenResourceError, ValueError:

@@ -1,7 +1,7 @@
 """Tracks the runs of this node's own agents, so that their orders can end with them.
 
-A run that orders work from others is a *hirer*. Its name is its task's id, or that of the line on
-which a call came. The client sends that name with each order that the run makes.
+A run that orders work from others is a *hirer*. Its name is its task's id, or a call's line and
+number. The client sends that name with each order that the run makes.
 """
 
 from collections.abc import Iterator

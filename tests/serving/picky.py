@@ -56,6 +56,7 @@ WAYS = {
     "overloaded": lambda: _answer(429),
     "broken": lambda: _answer(503),
     "unfit": lambda: _answer(422),
+    "slow": lambda: _raise(type("TooSlowError", (Exception,), {})()),
     "late": lambda: _raise(TimeoutError()),
     "disk": lambda: _raise(OSError(errno.ENOSPC, "No space left on device")),
     "module": lambda: __import__("no_such_module"),

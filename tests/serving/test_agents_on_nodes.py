@@ -129,6 +129,25 @@ def test_what_an_agent_has_ordered_ends_with_its_run(bazaar, sell, node, chain, 
     wait_until(lambda: "cancelled" in events, "the end of the inner run", 60)
 
 
+def test_each_call_on_a_line_answers_for_its_own_orders(bazaar, sell, node, chain):
+    inner, tasks = chain[0], []
+
+    def order(fails: bool) -> int:
+        tasks.append(own.submit(inner, 0))
+        return 1 // (not fails)
+
+    with bazaar.lab.connect("bob") as own:
+        sell("bob", order, price=1)
+        node.call("order", False)
+        with pytest.raises(econode.InputRejected):
+            node.call("order", True)
+        node.call("order", False)
+        wait_until(lambda: own.task(tasks[1])["state"] == "cancelled", "the cancellation", 60)
+        for task in (tasks[2], tasks[0]):
+            assert own.task(task)["state"] != "cancelled"
+            own.cancel(task)
+
+
 def test_an_owner_sees_what_a_task_has_earned_and_cost(bazaar, sell, node, chain):
     inner, _ = chain
 

@@ -1,5 +1,6 @@
 """A function's annotations decide how its input and its result travel."""
 
+import collections
 import dataclasses
 import datetime
 import decimal
@@ -7,7 +8,7 @@ import json
 import random
 import socket
 from collections.abc import Iterator
-from functools import partial
+from functools import partial, wraps
 from typing import Annotated, Any, Literal
 
 import numpy as np
@@ -167,11 +168,66 @@ def test_a_result_of_the_wrong_type_is_the_sellers_fault(kind, output):
     assert (failed.rejection, "returned a wrong result" in failed.detail) == (None, True)
 
 
+class Renamed(pydantic.BaseModel):
+    read: int = pydantic.Field(0, validation_alias="in")
+    written: int = pydantic.Field(0, serialization_alias="out")
+
+
+class Card(pydantic.BaseModel):
+    number: str
+    tags: set[str] = set()
+
+    @pydantic.field_serializer("number", when_used="json")
+    def hide(self, number) -> int:
+        return int(number[-2:])
+
+
+def test_no_field_is_lost_to_an_alias_or_a_mask():
+    value, seen = Renamed(**{"in": 5, "written": 6}), []
+    assert (buy(make_echo(Renamed, seen), value).value, seen) == ({"read": 5, "out": 6}, [value])
+    with pytest.raises(TypeError, match="a secret"):
+        read_input(pydantic.create_model("Login", key=pydantic.SecretStr)(key="k"))
+
+
+@pytest.mark.parametrize("kind", [Card, Any])
+def test_a_models_own_serializers_hold(kind):
+    card = Card(number="1234", tags=set("abcdefgh"))
+    assert buy(annotate(lambda _: card, return_=kind), b"").value == {
+        "number": 34,
+        "tags": [*"abcdefgh"],
+    }
+
+
+@pytest.mark.parametrize("kind", [list[list[str]], Any])
+@pytest.mark.parametrize("outer", [list, tuple, collections.deque])
+def test_a_set_is_sorted_also_where_a_list_was_promised(kind, outer):
+    function = annotate(lambda _: outer([set("abcdefgh")]), return_=kind)
+    assert buy(function, b"").value == [[*"abcdefgh"]]
+
+
+def test_a_value_is_no_text_for_a_function_that_returns_values():
+    def weather(city: str, days: int = 3) -> list[str]:
+        return [city] * days
+
+    assert (buy(weather, "5").value, specify(weather).input) == (["5"] * 3, None)
+    assert "valid string" in buy(weather, {"city": "a", "days": 2}).detail
+
+
+def test_a_decorator_may_supply_arguments_and_convert_the_result():
+    def inner(text: str, model) -> dict:
+        return {text: model}
+
+    wrapper = wraps(inner)(lambda text: json.dumps(inner(text, 1)))
+    assert (buy(wrapper, "a"), specify(wrapper)) == (b'{"a": 1}', Specified(""))
+
+
 def test_a_result_has_only_its_declared_fields():
     result = buy(annotate(lambda _: Signed(body="hi"), return_=Letter), b"")
     assert result.value == {"body": "hi", "at": None}
     assert result.value_as(Letter) == Letter(body="hi")
     assert buy(lambda _: {"n": np.arange(2)}, b"").value == {"n": [0, 1]}
+    assert buy(annotate(lambda _: {"n": np.arange(2)}, return_=dict), b"").value == {"n": [0, 1]}
+    assert isinstance(buy(annotate(lambda _: {"n": len}, return_=dict), b""), RunFailed)
     assert buy(annotate(lambda _: np.int64(7), return_=int), b"").value == 7
     assert buy(annotate(lambda n: "5 \t\n", n=int, return_=str), b"1").value == "5 \t\n"
 
