@@ -798,8 +798,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
-                most 64 MiB.
+            data: The input: bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file. At most 64 MiB.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether it is right. A wrong one is not paid, and counts
                 against its seller. Default: pay, and rate nothing.
@@ -841,8 +841,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            inputs: The inputs, each bytes, a string (sent as UTF-8) or the `pathlib.Path` of a
-                file.
+            inputs: The inputs, each bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether it is right. A wrong one is not paid, and counts
                 against its seller. Default: pay, and rate nothing.
@@ -893,8 +893,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
-                most 64 MiB.
+            data: The input: bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file. At most 64 MiB.
             key: Idempotency key. A repeat soon after gets the same result for free, unless the node
                 has restarted. Default: a new key for each call.
             accept: A function that gets the result, and returns whether it is right. A wrong one is
@@ -938,8 +938,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
-                most 64 MiB.
+            data: The input: bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file. At most 64 MiB.
 
         Yields:
             Pieces of the result, which need not be those that the seller's program made.
@@ -1004,8 +1004,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
-                most 64 MiB.
+            data: The input: bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file. At most 64 MiB.
             key: Idempotency key. Calls with the same key take effect once, even after your program
                 restarts. Default: a new key for each call.
             **terms: The task's budget, deadline and verification; see `Terms`. Default: the node
@@ -1052,8 +1052,8 @@ class Node:
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.
-            data: The input: bytes, a string (sent as UTF-8) or the `pathlib.Path` of a file. At
-                most 64 MiB.
+            data: The input: bytes, a string (sent as UTF-8), a value (sent as JSON) or the
+                `pathlib.Path` of a file. At most 64 MiB.
             accept: A function that gets a result which nobody else verifies (verification
                 `accepted`), and returns whether it is right. A wrong one is not paid, and counts
                 against its seller. Default: pay, and rate nothing.

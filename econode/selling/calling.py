@@ -10,6 +10,8 @@ import os
 import re
 from collections.abc import Callable, Iterator
 
+from econode.errors import Error, InputRejected
+
 DETAIL_CHARS_MAX = 1_000
 MESSAGE_CHARS_MAX = 500
 CODE_CHARS_MAX = 64
@@ -134,7 +136,7 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
     except MemoryError:
         return RunFailed("memory", "out of memory", limit="memory_bytes")
     except BaseException as error:  # the user's code may raise anything, SystemExit too
-        if any(kind.__name__ == BAD_INPUT for kind in type(error).__mro__):
+        if BAD_INPUT in _list_class_names(_unwrap_group(error)):
             return RunFailed("crashed", describe(error), rejection=BAD_INPUT)
         causes = list(_list_causes(error))
         limit = next(filter(None, map(_find_limit, causes)), None)
@@ -147,7 +149,7 @@ def attempt(run: Run, data: bytes) -> bytes | RunFailed:
 
 def describe(error: BaseException) -> str:
     """Format an exception as its type, its message and the innermost line of the user's code."""
-    location = ""
+    error, location = _unwrap_group(error), ""
     trace = error.__traceback__
     while trace is not None:
         file = trace.tb_frame.f_code.co_filename
@@ -155,6 +157,17 @@ def describe(error: BaseException) -> str:
             location = f" ({os.path.basename(file)}:{trace.tb_lineno})"
         trace = trace.tb_next
     return f"{type(error).__name__}: {_read_message(error)}{location}"
+
+
+def _unwrap_group(error: BaseException) -> BaseException:
+    """The exception that a task group has wrapped, if it holds only one."""
+    while isinstance(error, BaseExceptionGroup) and len(error.exceptions) == 1:
+        error = error.exceptions[0]
+    return error
+
+
+def _list_class_names(error: BaseException) -> list[str]:
+    return [kind.__name__ for kind in type(error).__mro__]
 
 
 def make_rejection_code(text: str) -> str:
@@ -245,11 +258,13 @@ def _is_outage_status(error: BaseException) -> bool:
 
 
 def _is_machine_fault(error: BaseException) -> bool:
-    names = [kind.__name__ for kind in type(error).__mro__]
+    names = _list_class_names(error)
     if any(map(_MACHINE_CLASS.fullmatch, names)):
         return True
     if _is_outage_status(error):
         return True
+    if isinstance(error, Error) and not isinstance(error, InputRejected):
+        return True  # the function could not hire another agent
     if "CalledProcessError" in names:
         code = getattr(error, "returncode", None)
         return not isinstance(code, int) or classify_exit(code)[0] is None

@@ -101,8 +101,9 @@ def read_contract(function: Callable[..., Any]) -> Contract:
     is_narrowed = _has_narrow_wrapper(function)
     named = [each for each in parameters if each.kind not in _VARIADIC]
     is_named = not is_narrowed and any(
-        each.default is each.empty and (each is not parameters[0] or each.kind is each.KEYWORD_ONLY)
+        each.default is each.empty or type(each.default).__name__ == "FieldInfo"
         for each in named
+        if each is not parameters[0] or each.kind is each.KEYWORD_ONLY
     )
     taken = _join(named, resolve) if is_named else resolve(parameters[0].annotation)
     is_binary = any(map(_is_binary, _list_choices(taken)))
@@ -126,7 +127,8 @@ def read_contract(function: Callable[..., Any]) -> Contract:
         schema = _describe("result", list[returned])[1]  # type: ignore[valid-type]
     schemas = Specified("", input_schema, schema)
     if (size := len(join_specification(schemas))) > SCHEMAS_CHARS_MAX:
-        raise TypeError(f"its JSON Schemas have {size} characters, and {SCHEMAS_CHARS_MAX} fit")
+        detail = f"its JSON Schemas have {size} characters, and {SCHEMAS_CHARS_MAX} fit"
+        raise TypeError(f"{detail}; declare a looser type, such as `dict`")
     choices = list(_list_choices(returned))
     return Contract(
         takes_text=takes_text,

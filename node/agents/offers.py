@@ -331,12 +331,16 @@ class Offers:
         return self._clean_up_loan(loan)
 
     def count_under_way(self, loan: Loan) -> int:
-        """The number of the loan's tasks that this node may still have to work on."""
-        return sum(
+        """The number of the loan's tasks that this node may still have to work on, or that of its
+        runs if that is higher: calls are no tasks."""
+        is_lent = any(spec.id == loan.spec.id for spec in self._executor.list_specs())
+        runs = self._executor.get_load(loan.spec.id).held if is_lent else 0
+        tasks = sum(
             task.capability == loan.spec.id and is_involved(task, self._me)
             for state in self._states()
             for task in state.books.tasks.values()
         )
+        return max(tasks, runs)
 
     async def run(self) -> None:
         """Clean up expired and withdrawn loans, until cancelled."""

@@ -57,6 +57,8 @@ WAYS = {
     "broken": lambda: _answer(503),
     "unfit": lambda: _answer(422),
     "slow": lambda: _raise(type("TooSlowError", (Exception,), {})()),
+    "grouped": lambda: _raise(ExceptionGroup("one", [econode.BadInput("no")])),
+    "unhired": lambda: _raise(econode.Error("no-seller", "nobody offers it")),
     "late": lambda: _raise(TimeoutError()),
     "disk": lambda: _raise(OSError(errno.ENOSPC, "No space left on device")),
     "module": lambda: __import__("no_such_module"),

@@ -3,6 +3,7 @@
 import asyncio
 import random
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 
 import anyio
@@ -79,6 +80,26 @@ def test_an_async_program_sells_on_its_own_loop(bazaar, node, backend):
         assert (result.value_as(Point), threads) == (Point(6), [threading.get_ident()] * 2)
 
     anyio.run(main, backend=backend)
+
+
+def test_an_offer_ends_only_after_its_running_call(bazaar, node):
+    begun = threading.Event()
+    with bazaar.lab.connect("bob") as own, ThreadPoolExecutor(1) as threads:
+
+        def read_offers():
+            return own.ask("GET", "/v1/offers")["offers"]
+
+        @econode.capability(price=1)
+        def linger(number: int) -> int:
+            begun.set()
+            wait_until(lambda: all(x["withdrawn"] for x in read_offers()), "the withdrawal", 60)
+            return sum(x["under_way"] for x in read_offers())
+
+        with linger.offered(bazaar.lab.folder / "bob"):
+            bazaar.lab.wait_offer(BUYER, "linger", bazaar.ids["bob"])
+            call = threads.submit(node.call, "linger", 0)
+            assert begun.wait(60)
+        assert call.result().value == 1
 
 
 @pytest.fixture

@@ -34,6 +34,7 @@ CODES = dict.fromkeys(picky.WAYS) | {
     "own": "_berraschung",
     "file": "FileNotFoundError",
     "unfit": "StatusError",
+    "grouped": "BadInput",
     "leave": "SystemExit",
     "die": "exit 7",
     "child fails": "CalledProcessError",

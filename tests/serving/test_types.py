@@ -156,6 +156,11 @@ def test_several_parameters_are_the_fields_of_an_object():
     assert buy(repeat, {"text": "a", "times": 2}).value == ["aa!"]
     assert "times: Field required" in buy(repeat, {"text": "a"}).detail
     assert specify(repeat).input["required"] == ["text", "times"]
+
+    def search(query: str = pydantic.Field(), limit: int = pydantic.Field(5)) -> str:
+        return f"{query} {limit}"
+
+    assert buy(search, {"query": "a"}) == b"a 5"
     assert buy(partial(repeat, times=3, end="!"), "b").value == ["bbb!"]
 
 

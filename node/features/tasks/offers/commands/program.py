@@ -232,7 +232,9 @@ def _open_tool(stack: ExitStack, server: str, tool: str | None, limits: Limits) 
     endpoint = server if is_url else _split_command(server, folder)
     mcp_tool = stack.enter_context(closing(McpTool(endpoint, tool, folder, limits.wall_s)))
     name = mcp_tool.name.replace("_", "-").lower()
-    return Program(mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification)
+    program = Program(mcp_tool.run, None, limits.output_bytes_max, name, mcp_tool.specification)
+    arguments = split_specification(mcp_tool.specification).input or {}
+    return replace(program, needs_sample=arguments.get("type") == "object")
 
 
 def _open_agent(stack: ExitStack, url: str, limits: Limits) -> Program:
