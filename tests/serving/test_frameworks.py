@@ -1,4 +1,7 @@
-"""Other frameworks' agents are sold, in a namespace with only loopback."""
+"""Other frameworks' agents are sold, in a namespace with only loopback.
+
+FRAMEWORKS_PYTHON names a Python with pydantic-ai, openai-agents, msgspec and httpx.
+"""
 
 import os
 import shutil
