@@ -11,6 +11,9 @@ from econode.pool import executor
 
 
 class Caller:
+    def ignore_outages(self):
+        pass
+
     async def ask_json(self, method, path, *_, **__):
         if path == "/v1/status":
             return {"trading": {"works": True}}

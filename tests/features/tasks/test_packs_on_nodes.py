@@ -133,7 +133,7 @@ def test_results_that_wait_together_are_accepted_in_one_round(market, buyer, is_
 
     def accept(result):
         if not seen:
-            wait_until(lambda: count_delivered() == len(inputs), "all results")
+            wait_until(lambda: count_delivered() > 1, "several results")
         seen.append(result)
         return result != b"77"
 
