@@ -21,6 +21,7 @@ from econode.client.caller import Caller
 from econode.client.wishing import wait_for_seller
 from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
+from econode.formats.json_values import encode_value
 from econode.jobs.acceptance import answer_delivered
 from econode.jobs.driver import drive, submit_all
 from econode.jobs.feeder import Feeder, Parcel, is_unanswered
@@ -373,8 +374,6 @@ def read_input(given: Input) -> bytes:
             return bytes(given)
     if isinstance(given, IOBase):
         raise TypeError("expected an input, got an open file: pass file.read(), or a pathlib.Path")
-    from econode.formats.json_values import encode_value  # commands start without it
-
     return encode_value(given)
 
 

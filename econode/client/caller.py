@@ -6,6 +6,7 @@ While the committee is unreachable, the user can be told so (`report_outages`).
 """
 
 import json
+import sys
 import time
 import uuid
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
@@ -30,7 +31,6 @@ from econode.client.transport import (
     tell_late,
 )
 from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
-from econode.selling.runs import HIRER_HEADER, find_control
 from econode.text.peer_names import shorten_peer_ids
 
 PATIENCE_S = 60.0
@@ -327,8 +327,11 @@ class Caller:
         if address is None:
             address = self._address = await self._look()
         authorised = {**headers, "authorization": f"Bearer {address.token}"}
-        if method == "POST" and (run := find_control()) and run.hirer:
-            authorised[HIRER_HEADER] = run.hirer
+        if method == "POST" and "econode.selling.runs" in sys.modules:  # the program may sell
+            from econode.selling.runs import HIRER_HEADER, find_control
+
+            if (run := find_control()) and run.hirer:
+                authorised[HIRER_HEADER] = run.hirer
         query = {"committee": self.committee, **(params or {})}
         return Request(method, address.url + path, authorised, query, content, answer_s)
 

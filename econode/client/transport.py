@@ -28,7 +28,6 @@ from urllib.parse import urlsplit
 
 from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
 from econode.errors import NoAnswer, NotRunning
-from econode.selling.runs import HIRER_HEADER
 
 if TYPE_CHECKING:  # slow to import, so that waits for the first request
     import httpx
@@ -200,7 +199,8 @@ class _Sockets:
 
         data = request.content
         key = request.headers.get("idempotency-key")
-        if key is None or HIRER_HEADER in request.headers:  # a socket outlasts a run
+        # A socket carries no other headers.
+        if key is None or request.headers.keys() - {"idempotency-key", "authorization"}:
             return None
         is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
         if request.params.get("by") != "call" or not is_short or not key.isprintable():

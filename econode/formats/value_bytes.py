@@ -2,6 +2,8 @@
 
 from typing import Any, TypeVar
 
+from econode.formats.json_values import decode_value
+
 T = TypeVar("T")
 
 
@@ -12,8 +14,6 @@ class ValueBytes(bytes):
     def value(self) -> Any:
         """What the seller's function returned: text, bytes, or JSON's types. A dataclass or a
         pydantic model is a dict here; `value_as` rebuilds it."""
-        from econode.formats.json_values import decode_value  # commands start without it
-
         return decode_value(self)
 
     def value_as(self, kind: type[T]) -> T:
