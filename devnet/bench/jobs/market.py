@@ -149,7 +149,8 @@ def _run_later_buyers(network: MarketNetwork, way: Way, seeds: range) -> Part:
             uninformed.append(network.buy(buyer, way, twin, questions))
     wrong = sum(run.bill.wrong for run in informed)
     wrong_on_twin = sum(run.bill.wrong for run in uninformed)
-    most = GOSSIP_RATIO_MAX * wrong_on_twin
+    # One seed gives too few wrong answers for a ratio, so there gossip need only help.
+    most = GOSSIP_RATIO_MAX * wrong_on_twin if len(seeds) > 1 else wrong_on_twin - 1
     faults = [f"expected at most {most:g} wrong answers, got {wrong}"] * (wrong > most)
     figures = {"wrong_with_gossip": wrong, "wrong_on_twin": wrong_on_twin}
     return _make_part(f"{way}, later buyer", informed + uninformed, figures, faults)
