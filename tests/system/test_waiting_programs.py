@@ -83,10 +83,10 @@ def test_a_program_and_a_command_wait_while_others_hold_all_streams(node, monkey
             assert next(commands.events(position)).position == position
 
 
-@pytest.mark.parametrize("wrong", [{"a": 1}, 5, [1, 2], None])
+@pytest.mark.parametrize("wrong", [object(), [b"a"], float("nan")])
 def test_an_input_of_another_type_is_refused_in_words(node, wrong):
     with econode.connect(node.home.path) as client:
-        with pytest.raises(TypeError, match=f"expected bytes, str .* got {type(wrong).__name__}"):
+        with pytest.raises(TypeError, match="JSON cannot hold the value"):
             client.run("patient", wrong)
         with pytest.raises(TypeError, match="a list of inputs"):
             client.map("patient", "abc")
