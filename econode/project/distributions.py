@@ -3,7 +3,6 @@
 The metadata is read directly, since `importlib.metadata` is many times slower.
 """
 
-import csv
 import json
 import mmap
 import os
@@ -86,6 +85,8 @@ class Distribution:
     @cached_property
     def record(self) -> dict[str, str]:
         """All installed files, each with its hash if that is known."""
+        import csv  # most commands never need it
+
         rows = csv.reader(self.read("RECORD").splitlines())
         hashes = {self._make_relative(row[0]): "".join(row[1:2]) for row in rows if row}
         return hashes or dict.fromkeys(self._list_egg_files(), "")
