@@ -95,7 +95,7 @@ def _simplify_object(value: Any) -> Any:
         return str(value.normalize(_EXACT)) if value else "0"
     if isinstance(value, datetime) and value.utcoffset():
         value = value.astimezone(UTC)
-    if not hasattr(kind, "__next__"):  # an open file is no list of lines
+    if not hasattr(kind, "__next__"):  # pydantic would use an iterator up
         from pydantic_core import to_jsonable_python  # slow to import, and seldom needed
 
         with suppress(ValueError):

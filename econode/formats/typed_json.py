@@ -41,7 +41,7 @@ class TypedJson:
 
     @staticmethod
     def of(kind: Any, *, is_strict: bool) -> "TypedJson":
-        """The same as the constructor, but a type that was seen before is not built again."""
+        """A cached `TypedJson` for this type, since building one is slow."""
         return _build(repr(kind), kind, is_strict)
 
     def describe(self, mode: Literal["validation", "serialization"]) -> dict[str, Any]:

@@ -12,7 +12,7 @@ class ValueBytes(bytes):
 
     @property
     def value(self) -> Any:
-        """What the seller's function returned: text, bytes, or JSON's types. A dataclass or a
+        """The seller's return value: text, bytes, or JSON's types. A dataclass or a
         pydantic model is a dict here; `value_as` rebuilds it."""
         return decode_value(self)
 
