@@ -89,12 +89,13 @@ def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):
     assert node.process is None
 
 
-@pytest.mark.parametrize("failing", ["setup-all", "quick", "test", "test-networks", ""])
+@pytest.mark.parametrize("failing", ["setup-all", "quick", "test", "test-networks", "test-sample", ""])
 def test_ci_stops_early_only_for_the_installation(tmp_path, failing):
     """A copy of the script runs with a stand-in for make, which fails for one target."""
     (folder := tmp_path / ".ci").mkdir()
     shutil.copy(TESTS.parent / ".ci" / "run", folder)
-    for name, text in {"programs": "", "make": f'echo $1 >>made; [ $1 != "{failing}" ]'}.items():
+    make = f'echo $1 >>made; [ $1 != "{failing}" ] || ! echo FAILED tests/of_$1.py'
+    for name, text in {"programs": "", "make": make}.items():
         (folder / name).write_text(f"#!/bin/sh\n{text}\n")
         (folder / name).chmod(0o700)
     environment = {"PATH": f"{folder}:{os.environ['PATH']}"}
@@ -102,9 +103,8 @@ def test_ci_stops_early_only_for_the_installation(tmp_path, failing):
     made = set((tmp_path / "made").read_text().split())
     assert made.issuperset(["test-networks", "test-sample"]) == (failing != "setup-all")
     assert (tmp_path / "made").read_text().startswith("test\nsetup-all\n")
-    assert (done.returncode, f"FAILED: make {failing}" in done.stderr) == (
-        (1, True) if failing else (0, False)
-    )
+    named = f"FAILED tests/of_{failing}.py\nFAILED: make {failing}"
+    assert (done.returncode, named in done.stderr) == ((1, True) if failing else (0, False))
 
 
 def test_each_target_belongs_to_a_workflow():

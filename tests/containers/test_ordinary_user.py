@@ -22,9 +22,15 @@ def plan_mounts():
     return options
 
 
-@pytest.mark.parametrize(
-    "chosen", ["reach or killed_node or granted", pytest.param("test", marks=pytest.mark.full)]
-)
+# All files together would outlast one test's time limit on a busy machine.
+FILES = [
+    pytest.param(path.name, marks=pytest.mark.full)
+    for path in sorted(Path(__file__).parent.glob("test_*.py"))
+    if not path.samefile(__file__)
+]
+
+
+@pytest.mark.parametrize("chosen", ["reach or killed_node or granted", *FILES])
 def test_containers_work_for_an_ordinary_user(chosen, tmp_path):
     if os.geteuid() != 0:
         pytest.skip("only root has yet to try them as an ordinary user")
