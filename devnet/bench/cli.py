@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Literal
 
 import typer
 
+from devnet.bench.hiring.command import hiring
 from devnet.bench.jobs.command import jobs
 from devnet.bench.models.routing_command import routing
 from devnet.bench.network.idle_command import idle
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
 
 app = make_app("Benchmark this machine and the node. docs/performance.md explains each figure.")
 app.command("jobs")(jobs)
+app.command("hiring")(hiring)
 app.command("idle")(idle)
 app.command("routing")(routing)
 app.command("owner")(owner)

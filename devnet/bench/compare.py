@@ -15,6 +15,15 @@ from node.machine.installation import make_command
 from node.problem import Problem
 
 TREE = Path(__file__).resolve().parents[2]
+_SPELLINGS = {
+    "node/commands/group.py": ("type_descriptor.is_list", "type_descriptor.is_variadic"),
+    "node/links/wire.py": ("socket.TCP_NOTSENT_LOWAT", 'getattr(socket, "TCP_NOTSENT_LOWAT", 25)'),
+    "node/containers/bubblewrap.py": (
+        'os.memfd_create("container")',
+        '__import__("ctypes").CDLL(None).memfd_create(b"container", 1)',
+    ),
+}
+"""An earlier release runs on our Python and libraries, which may lack these names."""
 
 
 def compare(
@@ -68,7 +77,7 @@ def _list_values(reports: Sequence[Report], name: str) -> list[float]:
 
 
 def unpack(commit: str, folder: Path) -> None:
-    """Write the files of a commit of this clone into `folder`. Raises Problem."""
+    """Write a commit of this clone into `folder`, fit to run on this Python. Raises Problem."""
     try:
         command = ["git", "-C", str(TREE), "archive", "--end-of-options", commit]
         files = subprocess.run(command, capture_output=True, check=True).stdout
@@ -77,6 +86,9 @@ def unpack(commit: str, folder: Path) -> None:
         said = error.stderr.decode(errors="replace").strip()
         remedy = "run it from a clone, with a commit that `git log` shows"
         raise Problem("bench-commit", said, where=commit, remedy=remedy) from None
+    for name, (old, new) in _SPELLINGS.items():
+        for path in folder.rglob(name.rpartition("/")[2]):  # earlier releases had other folders
+            path.write_text(path.read_text().replace(old, new))
 
 
 def _measure(name: str, tree: Path, words: Sequence[str]) -> Report:

@@ -78,19 +78,22 @@ class Lab:
         for name in self.names:
             self.wait_linked(name)
 
-    def pair(self, ports: Sequence[int] = (), address: str = "") -> None:
-        """Start two nodes with `econode up` and `econode join`; both share their machines.
+    def pair(self, ports: Sequence[int] = (), address: str = "", *, share: bool = True) -> None:
+        """Start two nodes with `econode up` and `econode join`, which `share` their machines.
 
         `address` is where the founder is dialled, if not at its own port. Raises Problem.
         """
         words = ["up", *(["--address", address] if address else [])]
         for name, port in zip(self.names, ports or choose_ports(2), strict=True):
-            options = "--share", "--listen", f"/ip4/127.0.0.1/tcp/{port}"
+            options = "--share" if share else "--no-share", "--listen", f"/ip4/127.0.0.1/tcp/{port}"
             self.nodes[name] = self._start(name, f"{name}.log", *words, *options)
             self.wait(name, lambda _: bool(self._find_lines()), "start")
             words = ["join", self._find_lines()[0]]
         for name in self.names:
-            self.wait(name, lambda node: bool(node.plan("native")["asks"]), "see its partner")
+            if share:
+                self.wait(name, lambda node: bool(node.plan("native")["asks"]), "see its partner")
+            else:
+                self.wait_trading(name)
 
     def _find_lines(self) -> list[str]:
         return re.findall(r"join (econode1-\S+)\s", self.nodes[self.names[0]].log_path.read_text())
