@@ -89,7 +89,9 @@ def test_a_test_without_the_marker_cannot_start_a_node(tmp_path):
     assert node.process is None
 
 
-@pytest.mark.parametrize("failing", ["setup-all", "quick", "test", "test-networks", "test-sample", ""])
+@pytest.mark.parametrize(
+    "failing", ["setup-all", "quick", "test", "test-networks", "test-sample", ""]
+)
 def test_ci_stops_early_only_for_the_installation(tmp_path, failing):
     """A copy of the script runs with a stand-in for make, which fails for one target."""
     (folder := tmp_path / ".ci").mkdir()

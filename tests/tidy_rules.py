@@ -30,7 +30,8 @@ ECONODE_ORDER = (
     *("project", "environments", "folders", "images", "system"),
     # The client's transport, which sends one request.
     *("client.quiet", "client.quiet_clients", "client.authorities", "client.address"),
-    *("client.decoding", "client.call_socket", "client.transport", "client.plain_transport"),
+    *("client.decoding", "client.websocket", "client.wakers", "client.request_line"),
+    *("client.transport", "client.plain_transport"),
     *("client.committee_watch", "client.verdicts"),
     *("client.caller", "client.namespace", "client.blobs", "client.files", "client.wishing"),
     # Tasks, from their inputs to their results.

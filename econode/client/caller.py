@@ -6,9 +6,9 @@ While the committee is unreachable, the user can be told so (`report_outages`).
 """
 
 import json
+import os
 import sys
 import time
-import uuid
 from collections.abc import AsyncGenerator, Callable, Iterator, Mapping, Sequence
 from contextlib import aclosing, contextmanager, suppress
 from copy import copy
@@ -16,7 +16,6 @@ from functools import partial
 from typing import Any
 
 from econode.client.address import Address
-from econode.client.call_socket import make_handshake
 from econode.client.committee_watch import UNREACHABLE_CODES, CommitteeWatch, Outage, Wait
 from econode.client.transport import (
     CONNECT_S_MAX,
@@ -25,11 +24,11 @@ from econode.client.transport import (
     Request,
     Step,
     Transport,
-    Upgraded,
     Upload,
     finish,
     tell_late,
 )
+from econode.client.websocket import Upgraded, make_handshake
 from econode.errors import Error, NoAnswer, NotRunning, Refused, read_refusal
 from econode.text.peer_names import shorten_peer_ids
 
@@ -149,12 +148,14 @@ class Caller:
         content: bytes | Upload = b"",
         key: str | None = None,
         answer_s: float | None = None,
+        is_frequent: bool = False,
     ) -> Answer:
-        """Send a request, with retries, and return the response. `answer_s` is the read timeout.
+        """Send a request, with retries, and return the response. `answer_s` and `is_frequent` are
+        as in `Request`.
 
         Raises Refused, NotRunning or NoAnswer.
         """
-        key = (key or uuid.uuid4().hex) if method in _MUTATING_METHODS else None
+        key = (key or os.urandom(16).hex()) if method in _MUTATING_METHODS else None
         headers = {} if key is None else {"idempotency-key": key}
         started_at = time.monotonic()
         lost_response: NoAnswer | None = None
@@ -163,7 +164,7 @@ class Caller:
             while True:
                 try:
                     request = await self._build_request(
-                        method, path, params, headers, content, answer_s
+                        method, path, params, headers, content, answer_s, is_frequent
                     )
                     answer = await self._transport.ask(request)
                     if answer.status < 400:
@@ -192,12 +193,16 @@ class Caller:
         body: Any = None,
         content: bytes = b"",
         key: str | None = None,
+        is_frequent: bool = False,
     ) -> Any:
         """Send a request and decode its JSON response. `body` is sent as JSON, `content` as raw
         bytes."""
         if body is not None:
             content = json.dumps(body).encode()
-        return json.loads((await self.send(method, path, params, content=content, key=key)).content)
+        answer = await self.send(
+            method, path, params, content=content, key=key, is_frequent=is_frequent
+        )
+        return json.loads(answer.content)
 
     async def open_socket(self, path: str, params: Mapping[str, Any], subprotocol: str) -> Upgraded:
         """Open a WebSocket, for a blocking client. Raises Refused, NotRunning or NoAnswer."""
@@ -322,6 +327,7 @@ class Caller:
         headers: Mapping[str, str],
         content: bytes | Upload,
         answer_s: float | None = None,
+        is_frequent: bool = False,
     ) -> Request:
         address = self._address  # another thread may reset it
         if address is None:
@@ -333,7 +339,9 @@ class Caller:
             if (run := find_control()) and run.hirer:
                 authorised[HIRER_HEADER] = run.hirer
         query = {"committee": self.committee, **(params or {})}
-        return Request(method, address.url + path, authorised, query, content, answer_s)
+        return Request(
+            method, address.url + path, authorised, query, content, answer_s, is_frequent
+        )
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token

@@ -68,7 +68,8 @@ async def call(
     tried = []
     while accept is not None:
         is_right = await judge(accept, result)
-        await caller.ask_json("POST", "/v1/ratings", body={"result": result.id, "right": is_right})
+        rating = {"result": result.id, "right": is_right}
+        await caller.ask_json("POST", "/v1/ratings", body=rating, is_frequent=True)
         if is_right:
             break
         tried.append(result.seller)
@@ -90,9 +91,10 @@ async def call(
 async def _buy(
     caller: Caller, capability: str, content: bytes, params: Mapping[str, Any], key: str | None
 ) -> CallResult:
+    path = _make_path(capability)
     try:
         answer = await caller.send(
-            "POST", _make_path(capability), params, content=content, key=key, answer_s=CALL_S_MAX
+            "POST", path, params, content=content, key=key, answer_s=CALL_S_MAX, is_frequent=True
         )
     except Refused as refused:
         raise _convert_refusal(refused) from None

@@ -11,9 +11,9 @@ from econode.client.transport import (
     Answer,
     Blocking,
     Request,
-    Upgraded,
     tell_late,
 )
+from econode.client.websocket import Upgraded
 from econode.errors import NoAnswer, NotRunning
 
 

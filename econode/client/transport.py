@@ -7,6 +7,7 @@ without an event loop.
 
 import os
 import time
+import weakref
 from collections.abc import (
     AsyncGenerator,
     Awaitable,
@@ -16,31 +17,32 @@ from collections.abc import (
     Mapping,
     Sequence,
 )
-from contextlib import closing, contextmanager, suppress
+from contextlib import ExitStack, closing, contextmanager, suppress
 from contextvars import copy_context
 from dataclasses import dataclass, replace
 from functools import partial
-from socket import socket as Socket
 from ssl import SSLContext
 from threading import Thread
-from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar
 from urllib.parse import urlsplit
 
-from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, CallSocket, make_handshake
+from econode.client.websocket import Upgraded, make_handshake
 from econode.errors import NoAnswer, NotRunning
 
 if TYPE_CHECKING:  # slow to import, so that waits for the first request
     import httpx
+
+    from econode.client.request_line import RequestLine
 
 CONNECT_S_MAX = 3.0
 ANSWER_S_MAX = 60.0
 """Default read timeout, in seconds. Event streams stay within it by a keep-alive every 15 s."""
 CONNECTIONS_MAX = 64
 IDLE_MAX = 20
-"""The most idle connections that are kept, and the most idle call sockets (`call_socket.py`)."""
-SOCKET_PAUSE_S = 60.0
-"""After a new call socket was refused or broke, calls use plain HTTP for this long. A proxy may be
-blocking WebSockets."""
+"""The most idle connections that are kept."""
+LINE_PAUSE_S = 60.0
+"""After a new request line was refused or broke, its requests use plain HTTP for this long. A proxy
+may be blocking WebSockets."""
 _STORED_BYTES_PER_S = 10e6
 """The lowest speed at which a node is expected to encrypt an upload and write it to disk."""
 
@@ -66,7 +68,7 @@ class Request:
     """An HTTP request to the node.
 
     Query `params` that are None are left out. `answer_s` is the read timeout in seconds, by default
-    ANSWER_S_MAX.
+    ANSWER_S_MAX. A request that `is_frequent` goes on the request line if it fits.
     """
 
     method: str
@@ -75,6 +77,7 @@ class Request:
     params: Mapping[str, Any]
     content: bytes | Upload = b""
     answer_s: float | None = None
+    is_frequent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,14 +87,6 @@ class Answer:
     status: int
     content: bytes
     headers: Mapping[str, str]
-
-
-@dataclass(frozen=True, slots=True)
-class Upgraded:
-    """A connection that now speaks the WebSocket protocol. Its user must call `close`."""
-
-    socket: Socket
-    close: Callable[[], None]
 
 
 class Transport(Protocol):
@@ -175,73 +170,78 @@ class _Pools(Generic[Http]):
         return [self._clients.pop(key) for key in list(self._clients) if key[0] == os.getpid()]
 
 
-class _Sockets:
-    """The pool of WebSockets for short direct calls. `connect` returns None if one is refused."""
+class _Lines:
+    """The request line (`request_line.py`) of one transport, opened on demand."""
 
-    def __init__(self, connect: Callable[[Request], Awaitable[CallSocket | None]]) -> None:
-        self._connect = connect
-        self._idle: dict[CallSocket, object] = {}
-        """The idle sockets, each with the process, URL and token that it belongs to.
-
-        There is no lock, so threads must use only atomic operations on this dict.
-        """
-        self._paused_until = 0.0
+    def __init__(self, verify: SSLContext | bool) -> None:
+        self._verify = verify
+        self._lines: dict[tuple[int, str, str], RequestLine] = {}
+        """By process, node and token. There is no lock, which a fork could inherit while it is
+        held, so threads must use only atomic operations on this dict."""
+        weakref.finalize(self, _close_lines, self._lines)
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return type(self), (self._connect,)
+        return type(self), (self._verify,)
 
-    async def ask(self, request: Request) -> Answer | None:
-        """Send a request over a call socket; None if it must use HTTP.
+    async def ask(self, request: Request, is_async: bool) -> Answer | None:
+        """Send a request on the line; None if it must use HTTP. Raises NoAnswer."""
+        from econode.client import request_line
 
-        Raises httpx.TransportError.
-        """
-        import httpx
-
-        data = request.content
-        key = request.headers.get("idempotency-key")
-        # A socket carries no other headers.
-        if key is None or request.headers.keys() - {"idempotency-key", "authorization"}:
+        base, _, path = request.url.rpartition(request_line.PREFIX)
+        headers = dict(request.headers)
+        key = (os.getpid(), base, headers.pop("authorization"))
+        if isinstance(request.content, Upload):
             return None
-        is_short = isinstance(data, bytes) and len(data) <= INPUT_BYTES_MAX
-        if request.params.get("by") != "call" or not is_short or not key.isprintable():
-            return None
-        pool_key = (os.getpid(), request.url, request.headers["authorization"], str(request.params))
-        reused = await self._pop_idle(pool_key)
-        if (socket := reused or await self._open(request)) is None:
+        message = request_line.encode_request(
+            request.method, request_line.PREFIX + path, request.params, headers, request.content
+        )
+        if message is None or (line := self._find(key)) is None:
             return None
         try:
-            answer = await socket.ask(key, cast(bytes, data), request.answer_s or ANSWER_S_MAX)
-        except BaseException as error:  # closing the socket also cancels the call
-            if reused is None and isinstance(error, httpx.TransportError):
-                self._paused_until = time.monotonic() + SOCKET_PAUSE_S
-            await socket.close()
-            raise
-        self._idle[socket] = pool_key
-        for oldest in list(self._idle)[:-IDLE_MAX]:
-            if self._idle.pop(oldest, None):
-                await oldest.close()
-        return Answer(*answer)
+            response = await line.ask(message, request.answer_s or ANSWER_S_MAX, is_async)
+        except TimeoutError:
+            raise tell_late(request) from None
+        except ConnectionError as error:
+            raise _tell_lost(request, error) from None
+        return response and Answer(*response)
 
-    def forget(self) -> None:
-        """Drop the idle sockets. Their httpx client closes the connections."""
-        self._idle.clear()
+    def close(self) -> None:
+        _close_lines(self._lines)
 
-    async def _pop_idle(self, pool_key: object) -> CallSocket | None:
-        for socket, socket_key in reversed(self._idle.copy().items()):
-            if socket_key == pool_key and self._idle.pop(socket, None):
-                if not socket.has_ended():
-                    return socket
-                await socket.close()
-        return None
+    def _find(self, key: tuple[int, str, str]) -> "RequestLine | None":
+        from econode.client import request_line
 
-    async def _open(self, request: Request) -> CallSocket | None:
-        if time.monotonic() < self._paused_until:
+        line = self._lines.get(key)
+        if line is not None and line.ended_s is not None:
+            if line.has_failed and time.monotonic() < line.ended_s + LINE_PAUSE_S:
+                return None
+            if self._lines.get(key) is line:
+                self._lines.pop(key, None)
+            line = None
+        if line is None:
+            _, base, authorization = key
+            headers = {"authorization": authorization, **make_handshake(request_line.SUBPROTOCOL)}
+            opening = Request("GET", base + request_line.PATH, headers, {})
+            new = request_line.RequestLine(partial(_connect_line, self._verify, opening))
+            line = self._lines.setdefault(key, new)
+        return line
+
+
+def _connect_line(verify: SSLContext | bool, opening: Request) -> Upgraded | None:
+    """None if the WebSocket is refused. Raises NotRunning or NoAnswer."""
+    with ExitStack() as cleanup:
+        transport = Blocking(verify)
+        cleanup.callback(lambda: finish(transport.close()))
+        if isinstance(opened := transport.upgrade(opening), Answer):
             return None
-        headers = {"authorization": request.headers["authorization"], **make_handshake()}
-        socket = await self._connect(Request("GET", request.url, headers, request.params))
-        if socket is None:
-            self._paused_until = time.monotonic() + SOCKET_PAUSE_S
-        return socket
+        cleanup.callback(opened.close)
+        return Upgraded(opened.socket, cleanup.pop_all().close)
+
+
+def _close_lines(lines: "dict[tuple[int, str, str], RequestLine]") -> None:
+    for key in list(lines):
+        if key[0] == os.getpid() and (line := lines.pop(key, None)):
+            line.close()
 
 
 class Waiting:
@@ -252,12 +252,12 @@ class Waiting:
         is False, which avoids loading certificates."""
         self.verify = verify
         self._pools: _Pools[httpx.AsyncClient] = _Pools(_make_async_client, verify)
-        self._sockets = _Sockets(partial(_connect_async, self._pools))
+        self._lines = _Lines(verify)
 
     async def ask(self, request: Request) -> Answer:
+        if request.is_frequent and (quick := await self._lines.ask(request, is_async=True)):
+            return quick
         with _translate_errors(request):
-            if socket_answer := await self._sockets.ask(request):
-                return socket_answer
             client = self._pools.get_client(request)
             answer = await client.request(**_to_httpx_arguments(request, is_async=True))
             return Answer(answer.status_code, answer.content, answer.headers)
@@ -297,7 +297,7 @@ class Waiting:
                 group.start_soon(step)
 
     async def close(self) -> None:
-        self._sockets.forget()
+        self._lines.close()
         for client in self._pools.pop_all():
             await client.aclose()
 
@@ -308,12 +308,12 @@ class Blocking:
     def __init__(self, verify: SSLContext | bool) -> None:
         self.verify = verify
         self._pools: _Pools[httpx.Client] = _Pools(_make_client, verify)
-        self._sockets = _Sockets(partial(_connect_blocking, self._pools))
+        self._lines = _Lines(verify)
 
     async def ask(self, request: Request) -> Answer:
+        if request.is_frequent and (quick := await self._lines.ask(request, is_async=False)):
+            return quick
         with _translate_errors(request):
-            if socket_answer := await self._sockets.ask(request):
-                return socket_answer
             answer = self._pools.get_client(request).request(**_to_httpx_arguments(request))
             return Answer(answer.status_code, answer.content, answer.headers)
 
@@ -349,36 +349,9 @@ class Blocking:
             thread.join()
 
     async def close(self) -> None:
-        self._sockets.forget()
+        self._lines.close()
         for client in self._pools.pop_all():
             client.close()
-
-
-async def _connect_async(pools: "_Pools[httpx.AsyncClient]", request: Request) -> CallSocket | None:
-    client = pools.get_client(request, is_stream=True)
-    answer = await client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
-    if answer.status_code != 101:
-        await answer.aclose()
-        return None
-    stream = answer.extensions["network_stream"]
-    has_ended = partial(stream.get_extra_info, "is_readable")
-    return CallSocket(partial(stream.read, READ_BYTES), stream.write, answer.aclose, has_ended)
-
-
-async def _connect_blocking(pools: "_Pools[httpx.Client]", request: Request) -> CallSocket | None:
-    client = pools.get_client(request, is_stream=True)
-    answer = client.send(client.build_request(**_to_httpx_arguments(request)), stream=True)
-    if answer.status_code != 101:
-        answer.close()
-        return None
-    stream = answer.extensions["network_stream"]
-    steps = (partial(stream.read, READ_BYTES), stream.write, answer.close)
-    read, write, close = (partial(_call_as_coroutine, step) for step in steps)
-    return CallSocket(read, write, close, partial(stream.get_extra_info, "is_readable"))
-
-
-async def _call_as_coroutine(step: Callable[..., Any], *arguments: object) -> Any:
-    return step(*arguments)
 
 
 def finish(work: Awaitable[T]) -> T:
@@ -430,6 +403,11 @@ def tell_late(request: Request) -> NoAnswer:
     return NoAnswer(detail, request.url, request.headers.get("idempotency-key"), is_late=True)
 
 
+def _tell_lost(request: Request, error: Exception) -> NoAnswer:
+    detail = f"the node's response was lost: {str(error) or type(error).__name__}"
+    return NoAnswer(detail, request.url, request.headers.get("idempotency-key"))
+
+
 @contextmanager
 def _translate_errors(request: Request) -> Iterator[None]:
     import httpx
@@ -448,6 +426,4 @@ def _translate_errors(request: Request) -> Iterator[None]:
     except httpx.TimeoutException as error:
         raise tell_late(request) from error
     except httpx.TransportError as error:
-        key = request.headers.get("idempotency-key")
-        detail = f"the node's response was lost: {str(error) or type(error).__name__}"
-        raise NoAnswer(detail, request.url, key) from error
+        raise _tell_lost(request, error) from error

@@ -5,6 +5,7 @@ import ipaddress
 import json
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from functools import lru_cache
 from urllib.parse import urlsplit
 
 import trio
@@ -29,8 +30,8 @@ TARGET_BYTES_MAX = 8 * 1024
 UPLOADS_MAX = 4
 """The most bodies larger than UPLOAD_BYTES that are received at once: each is held in memory."""
 UPLOAD_BYTES = 1 << 20
-CALLS_IN_FLIGHT_FACTOR = 4
-"""A token's limit on calls to sellers in flight, as a multiple of its limit on other requests."""
+CALLS_IN_FLIGHT_FACTOR, CALLS_RATE_FACTOR = 4, 20
+"""A token's limits on calls to sellers, as multiples of its limits on other requests."""
 LARGE_CALLS_MAX = 32
 """The most calls larger than UPLOAD_BYTES that one token may run at once.
 
@@ -196,6 +197,12 @@ class Guard:
         self._tokens = tokens
         self._body_bytes_max = body_bytes_max
         self._limits = limits
+        self._call_limits = replace(
+            limits,
+            in_flight=CALLS_IN_FLIGHT_FACTOR * limits.in_flight,
+            requests_per_s=CALLS_RATE_FACTOR * limits.requests_per_s,
+            uploads=LARGE_CALLS_MAX,
+        )
         self._lanes: dict[str | int, Lane] = {}
         """The lanes, by token id. The owner, requests without a token, and special routes have
         lanes whose key is a name.
@@ -270,10 +277,7 @@ class Guard:
             name = f"{name} waiting"  # waiters for a lock must not keep its holder from renewing it
         limits = self._limits
         if scope["path"].startswith(CALLS):
-            name = f"{name} calling"
-            limits = replace(
-                limits, in_flight=CALLS_IN_FLIGHT_FACTOR * limits.in_flight, uploads=LARGE_CALLS_MAX
-            )
+            name, limits = f"{name} calling", self._call_limits
         if name not in self._lanes:
             self._lanes[name] = Lane(limits)
         return self._lanes[name]
@@ -382,6 +386,7 @@ def _is_ip(name: str) -> bool:
     return True
 
 
+@lru_cache(16)
 def _parse_host(value: bytes) -> str | None:
     try:
         return urlsplit("//" + value.decode("ascii")).hostname

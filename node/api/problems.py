@@ -1,5 +1,6 @@
 """Converts exceptions from any layer into the local API's problem+json responses (RFC 9457)."""
 
+import logging
 import re
 
 import msgspec
@@ -26,6 +27,16 @@ def answer_problems(app: FastAPI) -> None:
     app.add_exception_handler(RequestValidationError, _answer_invalid)
     app.add_exception_handler(ClientDisconnect, _answer_hang_up)
     app.add_exception_handler(Exception, _answer_fault)
+
+
+async def answer_error(request: Request, error: Exception) -> Response:
+    """The response to an exception of a handler that was called without FastAPI."""
+    if isinstance(error, Problem):
+        return _to_response(error)
+    if isinstance(error, EconodeError):
+        return await _answer_refusal(request, error)
+    logging.getLogger("econode.api").error("a handler failed", exc_info=error)
+    return await _answer_fault(request, error)
 
 
 async def _answer_problem(_: Request, error: Exception) -> Response:

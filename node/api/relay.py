@@ -8,6 +8,10 @@ from starlette.types import Receive, Scope, Send
 
 from node.problem import Problem
 
+HANG_UP = "econode.hang_up"
+"""The key of a cancel scope in a request's scope, if its server cancels that when the client hangs
+up. That spares each response a task that watches the connection."""
+
 
 class ResponseWriter:
     """Sends one response, whole or in pieces."""
@@ -57,6 +61,10 @@ class CancellableResponse(Response):
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         outlet = ResponseWriter(send, self._response_headers)
+        if HANG_UP in scope:
+            with scope[HANG_UP]:
+                await self._produce(outlet)
+            return
         problem = None
         async with trio.open_nursery() as nursery:
             nursery.start_soon(_watch, receive, nursery.cancel_scope)

@@ -21,8 +21,7 @@ from hypercorn.trio import serve
 from starlette.types import ASGIApp, Receive, Scope, Send
 
 from econode.client.address import make_url
-from econode.client.call_socket import INPUT_BYTES_MAX
-from node.api.call_sockets import CallSockets
+from econode.client.websocket import MESSAGE_BYTES_MAX
 from node.api.contract import Contract
 from node.api.event_stream import EventStream, OpenStream, ReadEvents
 from node.api.guard import LOOPBACK, Guard, Hosts, Limits, Tokens
@@ -43,7 +42,9 @@ from node.api.model_port import ModelPort
 from node.api.node_service import NodeService
 from node.api.origins import Origins
 from node.api.problems import answer_problems
+from node.api.request_lines import RequestLines
 from node.api.rights import Gate
+from node.api.shortcut import Shortcut
 from node.api.unmasking import skip_masks_of_zeros
 from node.api.watching import Watching
 from node.feature import load_features
@@ -161,7 +162,7 @@ class Api:
         # most.
         self.app.routes.sort(key=lambda route: not getattr(route, "path", "").startswith(CALLS))
         self._monitoring_app = HttpRules(Watching(self.app))
-        idempotent = Idempotent(self.app, node.kept_answers)
+        idempotent = Idempotent(Shortcut(self.app), node.kept_answers)
         tokens = Tokens(token, node.grants, Gate(self.app.routes))
         guard = Guard(idempotent, tokens, compute_body_bytes_max, hosts, limits)
         self._guard = guard
@@ -174,7 +175,7 @@ class Api:
         guarded = Origins(ModelErrors(guard), node.grants)
         self._models_app = HttpRules(ModelPort(guarded))
         requests = HttpRules(ModelPaths(guarded))
-        self._requests_app = CallSockets(requests, guard.admit, IDLE_S_MAX)
+        self._requests_app = RequestLines(requests, guard, IDLE_S_MAX)
 
     async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
         """The top-level ASGI application: serves features' WebSockets, and passes on all else."""
@@ -228,7 +229,7 @@ class Api:
         config.keep_alive_timeout = IDLE_S_MAX
         config.h11_max_incomplete_size = HEADER_BYTES_MAX
         skip_masks_of_zeros()
-        config.websocket_max_message_size = INPUT_BYTES_MAX + HEADER_BYTES_MAX
+        config.websocket_max_message_size = MESSAGE_BYTES_MAX
         config.accesslog = None
         config.errorlog = logger
         config.loglevel = "WARNING"

@@ -98,6 +98,8 @@ class SideStreams:
         self._nursery: trio.Nursery | None = None
         self.look_up_peer: Callable[[bytes], Awaitable[None]] | None = None
         """Awaited before an unknown peer is refused; it may find out that the peer is allowed."""
+        self.after_frames: Callable[[], None] = lambda: None
+        """Called after the frames that have arrived together were handled."""
         host.serve(protocol, self._read)
         self._offered_protocols = [protocol]
         if compresses:
@@ -233,10 +235,14 @@ class SideStreams:
         try:
             with scope:
                 while True:
-                    for frame in splitter.feed(await stream.read(self._frame_bytes_max)):
-                        if may_expand and compression.is_compressed(frame):
-                            frame = await _decompress(stream, frame, self._frame_bytes_max)
-                        stream.widen(await self._on_frame(peer, frame))
+                    data = await stream.read(self._frame_bytes_max)
+                    try:
+                        for frame in splitter.feed(data):
+                            if may_expand and compression.is_compressed(frame):
+                                frame = await _decompress(stream, frame, self._frame_bytes_max)
+                            stream.widen(await self._on_frame(peer, frame))
+                    finally:
+                        self.after_frames()
         except (FrameViolation, InvalidBytes) as error:
             self._faults.note(peer, f"stream closed: {error}", FAULT)
         except MuxedStreamError:

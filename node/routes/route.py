@@ -10,8 +10,7 @@ EVENTS = "text/event-stream"
 JSON_BYTES_MAX = 64 * 1024
 MODEL_APIS = OPENAI, ANTHROPIC = "/openai/", "/anthropic/"
 """Routes under these paths follow OpenAI's and Anthropic's APIs, including their error formats."""
-RUN = "/v1/run/"
-CALLS = (RUN, *MODEL_APIS)
+CALLS = ("/v1/run/", *MODEL_APIS)
 """The paths of direct calls to sellers.
 
 Such a request lasts until the seller has done the work, so these paths have their own request
@@ -83,6 +82,8 @@ class Route[T]:
 
     None means `own`, or `refused` in a feature that does not work on light nodes.
     """
+    is_frequent: bool = False
+    """Whether a request line (`node/api/request_lines.py`) may carry the route's requests."""
 
     def __post_init__(self) -> None:
         needs_repeat = self.method in CHANGES

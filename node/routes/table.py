@@ -1,6 +1,7 @@
 """All routes of the local API, collected from the core's and the features' declarations."""
 
 import re
+from functools import lru_cache
 from typing import Any
 
 from node.features import import_from_features
@@ -42,6 +43,7 @@ def get_right(method: str, path: str) -> Right:
     return ROUTES[method, path].right
 
 
+@lru_cache(256)
 def find_route(method: str, path: str) -> Route[Any] | None:
     """The route that a request to this path reaches, if any."""
     if exact := ROUTES.get((method, path)):
@@ -52,6 +54,7 @@ def find_route(method: str, path: str) -> Route[Any] | None:
     return None
 
 
+@lru_cache(256)
 def compute_body_bytes_max(method: str, path: str) -> int:
     """The largest body of a request to this path; the server reads nothing beyond it."""
     if method in ("GET", "HEAD", "DELETE", "OPTIONS"):

@@ -25,14 +25,21 @@ class Tab:
         self._key = key
         self.cover = cover
         self.calls = self.amount = 0
-        self.signed = b""
-        """The signed statement of `calls` and `amount`; empty before `begin` or `adopt`."""
+        self._signed: bytes | None = b""
         self.credit = 0
         """The millionths for which the seller would work on account, beyond the cover."""
         self.has_answered = False
         """Whether the seller has sent any output yet. Until then, only one call is prepaid."""
         self._reserved: dict[int, int] = {}
         self._reserved_sum = self._last_call_number = 0
+
+    @property
+    def signed(self) -> bytes:
+        """The signed statement of `calls` and `amount`; empty before `begin` or `adopt`. It is made
+        on demand, so that several payments can share a signature."""
+        if self._signed is None:
+            self._signed = self.terms.sign(self._key, self.calls, self.amount)
+        return self._signed
 
     @property
     def unspent(self) -> int:
@@ -61,7 +68,7 @@ class Tab:
         if (total.amount, total.calls) >= (self.amount, self.calls):
             self.calls = total.calls
             self.amount = total.amount
-            self.signed = statement
+            self._signed = statement
 
     def begin(self, claimed: int = 0, escrowed: int = 0) -> bytes:
         """Sign the total that starts a new session. If the buyer has lost its record, this is the
@@ -71,7 +78,7 @@ class Tab:
         """
         cover = Cover(self.terms.tab, self.cover, claimed, None, escrowed)
         self.amount = max(self.amount, cover.total_min)
-        self.signed = self.terms.sign(self._key, self.calls, self.amount)
+        self._signed = None
         return self.signed
 
     def covers(self, price_max: int) -> bool:
@@ -116,7 +123,7 @@ class Tab:
         """Add a price to the signed total. `calls` is 0 for a run that has not ended."""
         self.calls += calls
         self.amount += price
-        self.signed = self.terms.sign(self._key, self.calls, self.amount)
+        self._signed = None
 
 
 def check_bill(bill: Bill, rates: Rates, meter: ByteMeter, paid: int = 0) -> int:

@@ -8,7 +8,7 @@ import re
 
 import pytest
 
-from econode.client.call_socket import SUBPROTOCOL
+from econode.client.request_line import PATH, SUBPROTOCOL
 from node.api.guard import TARGET_BYTES_MAX
 from node.api.server import bind
 from node.feature import load_features
@@ -101,6 +101,5 @@ async def test_websockets_open_only_for_tokens_that_run_code(served, kind):
     for socket in sockets:
         status = await open_socket(served, socket.route.path + TOO_LONG, socket.subprotocol)
         assert (status == 414) == runs_code, socket.route.path
-    # A call socket does nothing before its first message, so it may really open.
-    status = await open_socket(served, "/v1/run/any?by=call", SUBPROTOCOL)
-    assert (status == 101) == runs_code
+    # A request line may open for any token, since each request on it is checked.
+    assert (await open_socket(served, PATH, SUBPROTOCOL) == 101) == (kind != "nobody")

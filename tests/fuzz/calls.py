@@ -1,6 +1,5 @@
 """Seeds and readers for the decoders of calls."""
 
-import io
 import zlib
 from concurrent.futures import ThreadPoolExecutor
 
@@ -10,11 +9,19 @@ import trio
 from crdt.direct_reputation import WorkSummary, WorkTally
 from crdt.facts import OfferedCapability
 from crdt.facts.resources import Resources
-from econode.client.call_socket import CallSocket
-from econode.client.transport import finish
+from econode.client.request_line import (
+    END,
+    REQUEST,
+    decode_response,
+    encode_frame,
+    encode_request,
+    pop_frames,
+)
+from econode.client.websocket import split_payloads
 from econode.formats import compression
 from identity import schema
 from identity.keys import PrivateKey
+from node.api.request_lines import read_request
 from node.features.calls.calls.exchanges import Paid, Unpaid
 from node.features.calls.calls.orders import Receipt
 from node.features.calls.calls.record_file import decode_record
@@ -208,24 +215,33 @@ def make_details():
     return [encode_details((ModelDetails("org/model:8b", 8_192, 50, 0),))]
 
 
-def read_response(data):
-    """Have the client decode `data` as the node's response on a call socket."""
-    source = io.BytesIO(data)
-
-    async def read(_):
-        return source.read(7)
-
-    async def write(*_):
-        pass
-
-    status, body, _ = finish(CallSocket(read, write, None, None).ask("key", b"", 1))
-    assert isinstance(status, int)
-    assert body in data
+def read_responses(data):
+    """Have the client decode `data` as the node's bytes on a request line."""
+    unread = bytearray()
+    for payload in split_payloads(data[at : at + 7] for at in range(0, len(data), 7)):
+        unread += payload
+        for _, _, body in pop_frames(unread):
+            status, content, _ = decode_response(body)
+            assert isinstance(status, int)
+            assert body.endswith(content)
 
 
 def make_responses():
-    head = b'[200, {"econode-price": "1"}]\n'
-    return [b"\x82\x20" + head + b"ok", b"\x82\x7e\x00\xe6" + head + bytes(200)]
+    short, long = (encode_frame(END, 1, b'[200, {"a": "1"}]\n' + bytes(n)) for n in (2, 200))
+    return [b"\x82%c%b" % (len(short), short), b"\x82\x7e\x00%c%b" % (len(long), long)]
+
+
+def read_requests(data):
+    """Have the node decode `data` as a client's message on a request line."""
+    for _, _, body in pop_frames(bytearray(data)):
+        scope, content = read_request({"headers": []}, body)
+        assert scope["path"].startswith("/v1/")
+        assert body.endswith(content)
+
+
+def make_requests():
+    body = encode_request("POST", "/v1/run/echo", {"by": "call"}, {"idempotency-key": "k"}, b"1")
+    return [encode_frame(REQUEST, 1, body) * 2]
 
 
 def make_compressed() -> list[bytes]:

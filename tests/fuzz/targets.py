@@ -16,7 +16,6 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import NamedTuple
 
-import httpx
 from google.protobuf.message import DecodeError
 from libp2p.exceptions import BaseLibp2pError
 from libp2p.io.exceptions import ConnectionClosedError
@@ -424,7 +423,8 @@ TARGETS: dict[str, Target] = {
     "command_message": Target(programs.read_message, (InvalidBytes,), programs.make_messages),
     "copy_token": Target(answer_copy_token, (), make_copy_tokens),
     "call_record": Target(calls.read_record, (InvalidBytes,), calls.make_records),
-    "call_socket": Target(calls.read_response, (httpx.TransportError,), calls.make_responses),
+    "line_responses": Target(calls.read_responses, (ConnectionError,), calls.make_responses),
+    "line_requests": Target(calls.read_requests, (ValueError,), calls.make_requests),
     "model_call": Target(calls.meter_call, (InvalidBytes,), calls.make_calls),
     "model_response": Target(
         calls.translate_response, (InvalidBytes, Problem, CallFailed), calls.make_response_requests

@@ -6,18 +6,12 @@ call. `econode.formats.direct_packs` defines the frames.
 """
 
 import json
-import select
-import socket
-import ssl
 import threading
-from collections import deque
-from collections.abc import Callable, Iterator
-from contextlib import suppress
+from collections.abc import Callable
 from itertools import count
 from typing import NamedTuple
 
-from econode.client.call_socket import INPUT_BYTES_MAX, READ_BYTES, find_payload, make_frame
-from econode.client.transport import Upgraded
+from econode.client.websocket import SharedSocket, Upgraded
 from econode.errors import Error, NotRunning
 from econode.formats.direct_packs import (
     BILL,
@@ -32,10 +26,7 @@ from econode.formats.direct_packs import (
 )
 from econode.pool.termination import start_thread
 
-_CONTINUATION = 0x0
-_BINARY = 0x2
-_CLOSE = 0x8
-_WOULD_BLOCK = (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError)
+_MESSAGE_BYTES = 64 * 1024
 
 
 class Ending(NamedTuple):
@@ -64,15 +55,10 @@ class Line:
         on_notice: Callable[[str], None],
     ) -> None:
         self._on_notice = on_notice
-        self._connection = connection
-        self._socket = connection.socket
-        self._is_local = _is_loopback(self._socket)
+        self._socket = SharedSocket(connection, start_thread)
         self._on_fault = on_fault
-        self._socket.setblocking(False)
         self._lock = threading.Lock()
-        """Guards this object and each use of the socket, since TLS is not thread-safe."""
         self._callbacks: dict[int, OnEnding] = {}
-        self._unsent: deque[bytes] = deque()
         self._pack_numbers = count()
         self.is_open = True
         start_thread(self._run)
@@ -100,43 +86,11 @@ class Line:
 
     def close(self) -> None:
         """Close the socket. The node cancels running packs, unless their terms say to keep them."""
-        with self._lock:
-            if self.is_open:
-                with suppress(OSError):
-                    socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
+        self._socket.hang_up()
 
     def _write(self, data: bytes) -> None:
-        was_idle = not self._unsent
-        starts = range(0, len(data), INPUT_BYTES_MAX)
-        parts = (memoryview(data)[start : start + INPUT_BYTES_MAX] for start in starts)
-        self._unsent += [make_frame(part, self._is_local) for part in parts]
-        if was_idle and not self._flush():
-            start_thread(self._drain)
-
-    def _flush(self) -> bool:
-        """Send as much queued data as the socket accepts now. Returns whether none is left."""
-        try:
-            while self._unsent:
-                frame = self._unsent[0]
-                sent = self._socket.send(frame)
-                if rest := frame[sent:]:
-                    self._unsent[0] = rest
-                else:
-                    self._unsent.popleft()
-        except _WOULD_BLOCK:
-            return False
-        except OSError:  # the reader thread will notice the broken connection too
-            self._unsent.clear()
-        return True
-
-    def _drain(self) -> None:
-        while True:
-            with self._lock:
-                if not self.is_open or self._flush():
-                    return
-                writable = select.poll()
-                writable.register(self._socket, select.POLLOUT)
-            writable.poll(1_000)
+        starts = range(0, len(data), _MESSAGE_BYTES)
+        self._socket.write(memoryview(data)[start : start + _MESSAGE_BYTES] for start in starts)
 
     def _run(self) -> None:
         try:
@@ -147,58 +101,21 @@ class Line:
             self.is_open = False
             lost = self._callbacks
             self._callbacks = {}
-            self._connection.close()
+            self._socket.close()
         for on_ending in lost.values():
             on_ending(Ending(NotRunning("not-running", "the connection to the node was lost")))
 
     def _read(self) -> None:
         frames = FrameParser()
-        unread = bytearray()
-        for data in self._receive():
-            unread += data
-            while bounds := find_payload(unread):
-                start, end = bounds
-                if len(unread) < end:
-                    break
-                opcode = unread[0] & 0xF
-                message = unread[start:end]
-                del unread[:end]
-                if opcode == _CLOSE:
-                    return
-                if opcode in (_BINARY, _CONTINUATION):
-                    for kind, number, body in frames.feed(message):
-                        self._handle_frame(kind, number, body)
+        for message in self._socket.read():
+            for kind, number, body in frames.feed(message):
+                self._handle_frame(kind, number, body)
 
     def _handle_frame(self, kind: bytes, number: int, body: memoryview) -> None:
         if kind == NOTICE:
             self._on_notice(str(body, "utf-8"))
         else:
             self._callbacks.pop(number)(_decode_ending(kind, body))
-
-    def _receive(self) -> Iterator[bytes]:
-        readable = select.poll()
-        readable.register(self._socket, select.POLLIN)
-        is_tls = isinstance(self._socket, ssl.SSLSocket)
-        while readable.poll():
-            while True:
-                try:
-                    with self._lock:
-                        data = self._socket.recv(READ_BYTES)
-                except _WOULD_BLOCK:
-                    break
-                except OSError:
-                    return
-                if not data:
-                    return
-                yield data
-                if not is_tls:  # only TLS buffers bytes where `poll` cannot see them
-                    break
-
-
-def _is_loopback(connection: socket.socket) -> bool:
-    with suppress(OSError):  # it has closed already
-        return connection.getpeername()[:1] in (("127.0.0.1",), ("::1",))
-    return False
 
 
 def _decode_ending(kind: bytes, body: memoryview) -> Ending:

@@ -103,7 +103,8 @@ def test_a_revoked_token_cannot_use_its_open_socket(network):
     secret = node.client.tokens.make("caller", "trade", 1_000, None, None).secret
     with econode.connect(url=node.home.load_info().api_url, token=secret) as caller:
         assert caller.call("echo", "1") == b"1"
-        assert len(caller._caller._transport._sockets._idle) == 1
+        (line,) = caller._caller._transport._lines._lines.values()
+        assert line.ended_s is None
         assert node.econode("token", "revoke", "caller").code == 0
         with pytest.raises(econode.Refused) as caught:
             caller.call("echo", "2")

@@ -75,6 +75,9 @@ class Deals:
         self.nursery: trio.Nursery | None = None
         self.on_ceiling_wanted: Callable[[Deal, Exchange], None] = lambda *_: None
         """Receives each answer whose seller has asked for a higher ceiling."""
+        self._unsent_totals: dict[Tab, int] = {}
+        """The tabs whose totals have grown with the messages at hand, each with its session."""
+        self._wire.call_after_messages(self._send_totals)
 
     def require_nursery(self) -> trio.Nursery:
         if self.nursery is None:
@@ -238,6 +241,7 @@ class Deals:
         """End a session, and the calls that cannot be resumed. Unless the verdict is "well", a
         failure is recorded against the seller; "cheated" means that it broke the protocol.
         """
+        self._send_totals()
         if deal.session is None:
             return
         deal.session = None
@@ -377,7 +381,7 @@ class Deals:
         if charge.price:
             self._record_payment(exchange, charge.price, charge.run_ms)
             deal.tab.release_call(exchange.call)
-            self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
+            self._pay(deal, charge, charge.price, calls=0)
         if charge.ended and exchange.payer is not None:
             exchange.run.has_ended = True
             exchange.run.ceiling_ms = exchange.meter.outputs_max = charge.run_ms
@@ -394,7 +398,8 @@ class Deals:
         if charge.price:
             self._record_payment(exchange, charge.price, 0)
             deal.tab.resize(exchange.call, ceiling.amount - ceiling.paid)
-            self._wire.send(deal.seller, self._sign(deal, charge, charge.price, calls=0))
+            self._pay(deal, charge, charge.price, calls=0)
+            self._send_totals()  # the seller raises no ceiling before its charges are signed
         self.on_ceiling_wanted(deal, exchange)
         if charge.frozen and (charge.wanted or 0) > max(ceiling.wanted, ceiling.amount):
             ceiling.refusal = "the seller counts more tokens than it has sent"
@@ -410,11 +415,10 @@ class Deals:
             age_ms = max(run_ms, read_clock_ms() - exchange.run.began_ms)
             run_ms = min(bill.ran_ms, age_ms * messages.WINDOW_MAX)
         self._record_payment(exchange, due, run_ms)
-        pay = self._sign(deal, bill, due, calls=1)
+        self._pay(deal, bill, due, calls=1)
         refusal = exchange.ceiling.refusal if exchange.ceiling else ""
         paid = Paid(price, bill.inputs, bill.outputs, bill.report or b"", refusal)
         self.end(deal, exchange, paid)
-        self._wire.send(deal.seller, pay)
         if exchange.run is not None and exchange.cancelled_at is not None:
             self.release(deal, [exchange.id])
         self._wire.on_billed(deal.tab.terms.buyer, deal.seller, run_ms, price)
@@ -438,13 +442,22 @@ class Deals:
             exchange.payer.pay(price, new_ms)
         self.spent += price
 
-    def _sign(
+    def _pay(
         self, deal: Deal, bill: messages.Bill | messages.Charge, price: int, calls: int
-    ) -> messages.Pay:
+    ) -> None:
         tab = deal.account if bill.on_account else deal.tab
         tab.pay(price, calls)
-        self._store_total(tab)
-        return messages.Pay(bill.session, tab.signed, bill.on_account or UNSET)
+        self._unsent_totals[tab] = bill.session
+
+    def _send_totals(self) -> None:
+        """Sign one total for all bills that have arrived together."""
+        while self._unsent_totals:
+            tab, session = self._unsent_totals.popitem()
+            self._store_total(tab)
+            on_account = tab.terms.tab == ACCOUNT_TAB
+            self._wire.send(
+                tab.terms.seller, messages.Pay(session, tab.signed, on_account or UNSET)
+            )
 
     def end(self, deal: Deal, exchange: Exchange, end: Paid | Unpaid) -> None:
         self.remove(deal, exchange, end)
@@ -468,6 +481,7 @@ class Deals:
 
     def release(self, deal: Deal, ids: list[bytes]) -> None:
         """Forget runs. A seller that misses the message drops them with the next session."""
+        self._send_totals()  # else the seller would count them as unpaid
         for id_ in ids:
             deal.delivered.pop(id_, None)
             self.runs.remove(id_)

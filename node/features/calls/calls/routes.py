@@ -16,5 +16,6 @@ RUN = Route(
     body=bytes,
     body_bytes_max=BODY_BYTES_MAX,
     problems=(502,),
+    is_frequent=True,
 )
 LIST = Route("GET", "/v1/tabs", Tabs, right="read")

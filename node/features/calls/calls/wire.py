@@ -64,6 +64,11 @@ class Wire:
         self._streams.look_up_peer = self._look_up_account
         self._is_ending_sessions = False
 
+    def call_after_messages(self, finish: Callable[[], None]) -> None:
+        """Have `finish` called after the messages that have arrived together, before any other task
+        runs."""
+        self._streams.after_frames = finish
+
     async def _look_up_account(self, peer: bytes) -> None:
         """On a light node (one without a ledger) that sells, ask the committee's members whether a
         newly connected peer has an account.

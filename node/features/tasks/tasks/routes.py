@@ -31,6 +31,7 @@ RATE = Route(
     replay="never",
     body=schemas.RatingOrder,
     problems=(404, 409),
+    is_frequent=True,
 )
 CANCEL = Route("POST", "/v1/tasks/{prefix}/cancel", Task, right="trade", repeat="harmless")
 REJECTIONS = Route(
