@@ -69,6 +69,7 @@ class AsyncNode:
 
     def __init__(self, caller: Caller) -> None:
         self._caller = caller
+        self._runs = work.Runs(caller)
 
     async def run(
         self,
@@ -102,10 +103,7 @@ class AsyncNode:
                 capability rejected the input.
         """
         with trace_call(f"run {capability}") as record_task_id:
-            tasks, start = await work.submit(
-                self._caller, capability, [data], terms, key, will_judge=bool(accept)
-            )
-            result = await work.wait_behind(self._caller, tasks[0], accept, start)
+            result = await self._runs.run(capability, data, terms, accept, key)
             record_task_id(result.task)
             return result
 
@@ -300,9 +298,9 @@ class AsyncNode:
             The task's id, for `wait`, `watch`, `task` and `cancel`.
         """
         with trace_call(f"submit {capability}") as record_task_id:
-            tasks, _ = await work.submit(self._caller, capability, [data], terms, key)
-            record_task_id(tasks[0])
-            return tasks[0]
+            task, _ = await self._runs.submit(capability, data, terms, key)
+            record_task_id(task)
+            return task
 
     async def wait(self, task: str, *, accept: Accept | None = None) -> Result:
         """Wait for the result of a task that this node submitted earlier.
@@ -321,7 +319,7 @@ class AsyncNode:
                 capability rejected the input.
         """
         with trace_call("wait") as record_task_id:
-            result = await work.wait(self._caller, task, accept)
+            result = await self._runs.wait(task, accept)
             record_task_id(result.task)
             return result
 

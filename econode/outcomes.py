@@ -426,7 +426,9 @@ class OpenTask:
 
     async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
         path = f"/v1/tasks/{self.task}/answer"
-        await caller.ask_json("POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm})
+        await caller.ask_json(
+            "POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm}, is_frequent=True
+        )
 
     async def _rate_late(self, caller: Caller, numbers: Iterable[int]) -> None:
         """Rate results that were paid before `accept` saw them. An earlier attempt has rated its
@@ -461,7 +463,7 @@ class OpenTask:
         return decode_results(await self._fetch(caller), len(self.inputs))
 
     async def _fetch(self, caller: Caller) -> bytes:
-        answer = await caller.send("GET", f"/v1/tasks/{self.task}/result")
+        answer = await caller.send("GET", f"/v1/tasks/{self.task}/result", is_frequent=True)
         self.why = read_why(answer.headers)
         return answer.content
 

@@ -17,7 +17,7 @@ from os import PathLike
 from pathlib import Path
 from typing import Any, Literal, TypedDict
 
-from econode.client.caller import Caller
+from econode.client.caller import Caller, name_hirer
 from econode.client.wishing import wait_for_seller
 from econode.errors import Error, TaskFailed
 from econode.formats import failure_codes
@@ -28,6 +28,8 @@ from econode.jobs.feeder import Feeder, Parcel, is_unanswered
 from econode.jobs.follower import Follower
 from econode.jobs.record import MARK_BYTES, JobRecord
 from econode.jobs.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
+from econode.jobs.shared_events import SharedEvents
+from econode.jobs.shared_opening import INPUT_BYTES_MAX, SharedOpening
 from econode.outcomes import FINAL_STATES as FINAL_STATES
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
@@ -200,6 +202,55 @@ async def submit(
     return [parcel.task async for parcel in submit_all(feeder)], feeder.position or 0
 
 
+class Runs:
+    """Makes the `run`s of one client, which share requests and a stream of events."""
+
+    def __init__(self, caller: Caller) -> None:
+        self._caller = caller
+        self._shared: dict[int, tuple[SharedOpening, SharedEvents]] = {}
+        """By process, since a fork leaves the background threads behind."""
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return type(self), (self._caller,)
+
+    async def run(
+        self, capability: str, data: Input, terms: Terms, accept: Accept | None, key: str | None
+    ) -> Result:
+        _, events = self._get_shared()
+        with events.expecting():
+            task, start = await self.submit(capability, data, terms, key, will_judge=bool(accept))
+            return await wait_behind(self._caller, task, accept, start, events)
+
+    async def wait(self, task: str, accept: Accept | None) -> Result:
+        return await wait(self._caller, task, accept, self._get_shared()[1])
+
+    async def submit(
+        self, capability: str, data: Input, terms: Terms, key: str | None, will_judge: bool = False
+    ) -> tuple[str, int]:
+        """Open one task, like the function `submit`."""
+        caller = self._caller
+        needs_own_request = key or terms.get("pool") or terms.get("params")
+        if not (needs_own_request or isinstance(data, PathLike)):
+            data = read_questions(data) if terms.get("questions", 1) > 1 else read_input(data)
+            if len(data) <= INPUT_BYTES_MAX:
+                await _await_seller(caller, capability, terms)
+                kind = (capability, repr(terms), will_judge, *name_hirer().values())
+
+                def feed(sender: Caller, inputs: Sequence[bytes]) -> Feeder[Any]:
+                    return make_feeder(
+                        sender, capability, inputs, terms, None, will_judge=will_judge
+                    )
+
+                return await self._get_shared()[0].open(kind, data, feed)
+        (task,), start = await submit(caller, capability, [data], terms, key, will_judge=will_judge)
+        return task, start
+
+    def _get_shared(self) -> tuple[SharedOpening, SharedEvents]:
+        return self._shared.get(pid := os.getpid()) or self._shared.setdefault(
+            pid, (SharedOpening(self._caller), SharedEvents(self._caller))
+        )
+
+
 async def work_off(
     caller: Caller,
     capability: str,
@@ -333,7 +384,9 @@ def make_feeder(
     )
 
 
-async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
+async def wait(
+    caller: Caller, task: str, accept: Accept | None, shared: SharedEvents | None = None
+) -> Result:
     """Wait for the result of a task that this node submitted earlier. Raises TaskFailed."""
     pack, is_item, _ = task.partition(".")
     if is_item and (await caller.ask_json("GET", f"/v1/tasks/{task}"))["state"] not in FINAL_STATES:
@@ -341,16 +394,20 @@ async def wait(caller: Caller, task: str, accept: Accept | None) -> Result:
             detail = "`accept` cannot judge one input of a pack, which is paid as a whole"
             raise Error("item-of-pack", detail, task, "give `accept` to `map`, or leave it out")
         with suppress(TaskFailed):
-            await wait(caller, pack, None)
-    return await wait_behind(caller, task, accept, None)
+            await wait(caller, pack, None, shared)
+    return await wait_behind(caller, task, accept, None, shared)
 
 
 async def wait_behind(
-    caller: Caller, task: str, accept: Accept | None, start: int | None
+    caller: Caller,
+    task: str,
+    accept: Accept | None,
+    start: int | None,
+    shared: SharedEvents | None = None,
 ) -> Result:
     """Wait for a task's result by following the committee's log after position `start`, where the
     task was submitted, if that is known. Raises TaskFailed if the task fails."""
-    async with aclosing(Follower(caller)) as follower:
+    async with aclosing(Follower(caller, shared=shared)) as follower:
         follower.add(OpenTask(task), start)
         while (opened := await follower.next()).state not in FINAL_STATES:
             await opened.answer(caller, accept)

@@ -112,6 +112,16 @@ class Caller:
         other.allows_any_committee = False
         return other
 
+    @property
+    def is_async(self) -> bool:
+        return not isinstance(self._transport, Blocking)
+
+    def in_background(self) -> "Caller":
+        """Return a blocking copy of this client for another thread, which reports no outages."""
+        other = copy(self)
+        other._transport, other._watch = self._transport.blocking, None
+        return other
+
     async def close(self) -> None:
         await self._transport.close()
 
@@ -333,11 +343,8 @@ class Caller:
         if address is None:
             address = self._address = await self._look()
         authorised = {**headers, "authorization": f"Bearer {address.token}"}
-        if method == "POST" and "econode.selling.runs" in sys.modules:  # the program may sell
-            from econode.selling.runs import HIRER_HEADER, find_control
-
-            if (run := find_control()) and run.hirer:
-                authorised[HIRER_HEADER] = run.hirer
+        if method == "POST":
+            authorised |= name_hirer()
         query = {"committee": self.committee, **(params or {})}
         return Request(
             method, address.url + path, authorised, query, content, answer_s, is_frequent
@@ -363,6 +370,14 @@ class Caller:
             )
             raise NotRunning("not-running", detail, address.url, "start your node: econode up")
         return address
+
+
+def name_hirer() -> dict[str, str]:
+    """The header that names the sold run on whose behalf the caller orders work, if any."""
+    runs = sys.modules.get("econode.selling.runs")  # only a program that sells has loaded it
+    if runs is not None and (run := runs.find_control()) and run.hirer:
+        return {runs.HIRER_HEADER: run.hirer}
+    return {}
 
 
 def _find_outage(asker: Caller, committee: str, keys: Sequence[str]) -> Outage | None:

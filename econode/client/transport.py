@@ -96,6 +96,10 @@ class Transport(Protocol):
     response.
     """
 
+    @property
+    def blocking(self) -> "Blocking":
+        """The transport for this one's background threads."""
+
     async def ask(self, request: Request) -> Answer: ...
 
     def stream(self, request: Request) -> AsyncGenerator[bytes | Answer, None]:
@@ -252,6 +256,7 @@ class Waiting:
         is False, which avoids loading certificates."""
         self.verify = verify
         self._pools: _Pools[httpx.AsyncClient] = _Pools(_make_async_client, verify)
+        self.blocking = Blocking(verify)
         self._lines = _Lines(verify)
 
     async def ask(self, request: Request) -> Answer:
@@ -298,6 +303,7 @@ class Waiting:
 
     async def close(self) -> None:
         self._lines.close()
+        await self.blocking.close()
         for client in self._pools.pop_all():
             await client.aclose()
 
@@ -309,6 +315,10 @@ class Blocking:
         self.verify = verify
         self._pools: _Pools[httpx.Client] = _Pools(_make_client, verify)
         self._lines = _Lines(verify)
+
+    @property
+    def blocking(self) -> "Blocking":
+        return self
 
     async def ask(self, request: Request) -> Answer:
         if request.is_frequent and (quick := await self._lines.ask(request, is_async=False)):

@@ -471,7 +471,7 @@ class Feeder(Generic[T]):
         self.unanswered_request = None
         try:
             return await self.caller.ask_json(
-                "POST", "/v1/tasks", self._params, body=body, key=request_key
+                "POST", "/v1/tasks", self._params, body=body, key=request_key, is_frequent=True
             )
         except Error as error:
             self.unanswered_request = (request_key, body) if is_unanswered(error) else None

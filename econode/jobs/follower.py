@@ -13,15 +13,17 @@ from typing import Any
 
 from econode.client.caller import TOO_MANY_STREAMS, Caller
 from econode.errors import Refused
+from econode.jobs.shared_events import SharedEvents
 from econode.outcomes import FINAL_STATES, OpenTask
 
 STREAMS_MAX = 8
-"""The most event streams that one process opens to wait for tasks; further followers poll."""
+"""The most followers in one process that have an event stream of their own; further ones poll."""
 POLL_S = 0.5
 POLL_S_MAX = 5.0
 GAP_CHECK_S = 60.0
 """How often a follower looks for tasks whose events were lost in a gap of the node's log."""
 _HEARTBEAT = object()
+_HEARTBEAT_S = 15.0
 _LONG_POLL_S = 20
 """How long one request waits for events from several committees."""
 _TASKS_PER_PAGE = 500
@@ -40,7 +42,7 @@ class Follower:
 
     The callback `on_fact` gets each fact (a record in a committee's log) before it is handled, and
     None before each round of polling. With `is_whole` the callback also gets facts that concern no
-    task.
+    task. A follower of a single task may take its events from a `shared` stream.
     """
 
     def __init__(
@@ -49,7 +51,9 @@ class Follower:
         on_fact: Callable[[Any], None] = lambda _: None,
         *,
         is_whole: bool = False,
+        shared: SharedEvents | None = None,
     ) -> None:
+        self._shared = shared
         self._caller = caller
         self._on_fact = on_fact
         self._wants_all_facts = is_whole
@@ -184,16 +188,35 @@ class Follower:
 
     async def _read_events(self) -> AsyncGenerator[Any, None]:
         """Yield events. Ends only if no event stream is available, so that the caller polls."""
-        if _stream_slots.acquire(blocking=False):
-            try:
-                async with aclosing(self._read_logs()) as events:
+        try:
+            if self._shared is not None:
+                async with aclosing(self._read_shared(self._shared)) as events:
                     async for event in events:
                         yield event
-            except Refused as refused:
-                if refused.type != TOO_MANY_STREAMS:
-                    raise
-            finally:
-                _stream_slots.release()
+            if _stream_slots.acquire(blocking=False):
+                try:
+                    async with aclosing(self._read_logs()) as events:
+                        async for event in events:
+                            yield event
+                finally:
+                    _stream_slots.release()
+        except Refused as refused:
+            if refused.type != TOO_MANY_STREAMS:
+                raise
+
+    async def _read_shared(self, shared: SharedEvents) -> AsyncGenerator[Any, None]:
+        """Yield the events of the only task, or of the one that has taken its place, for as long as
+        that is in the connected committee."""
+        caller, starts = self._caller, self._start_positions
+        while starts.keys() == {""}:
+            (task,) = self.tasks
+            with shared.subscribe(task, starts[""]) as inbox:
+                while task in self.tasks and len(starts) == 1:
+                    with caller.awaiting():
+                        event = await inbox.take(_HEARTBEAT_S, caller.is_async)
+                    if event is not None:  # its successor may have events in the same entry
+                        starts[""] = event["position"] - 1
+                    yield event or _HEARTBEAT
 
     async def _read_logs(self) -> AsyncGenerator[Any, None]:
         """Yield the events of all committees with tasks, including any added later, and _HEARTBEAT

@@ -22,10 +22,9 @@ from econode.client.request_line import (
     join_frames,
     pop_frames,
 )
-from node.api.guard import Guard
+from node.api.guard import Guard, send_problem
 from node.api.relay import HANG_UP
 from node.problem import Problem
-from node.routes.route import CALLS
 from node.routes.table import find_route
 
 PART_BYTES = 128 * 1024
@@ -42,9 +41,6 @@ def read_request(opening: Scope, data: bytes) -> tuple[Scope, bytes]:
     method, target, given = _decode_head(head)
     raw_path, _, query = target.partition("?")
     path = unquote(raw_path)
-    is_call = method == "POST" and path.startswith(CALLS[0])
-    if not (is_call or ((route := find_route(method, path)) and route.is_frequent)):
-        raise ValueError(f"a line does not carry {method} {path}")
     headers = [(name.lower().encode(), value.encode()) for name, value in given.items()]
     headers += (*opening["headers"], (b"content-length", b"%d" % len(content)))
     scope = {**opening, "method": method, "path": path, "headers": headers}
@@ -157,7 +153,11 @@ class _Line:
                 self._queue(encode_frame(END if is_last else PART, number, part))
 
         try:
-            await self._app(scope, receive, send)
+            if (route := find_route(scope["method"], scope["path"])) and route.is_frequent:
+                await self._app(scope, receive, send)
+            else:
+                detail = f"a request line does not carry {scope['method']} {scope['path']:.200}"
+                await send_problem(send, Problem("not-found", detail, status=404))
         finally:
             del self._hang_ups[number]
 

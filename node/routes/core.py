@@ -41,6 +41,7 @@ PUT_BLOB = Route(
     replay="never",
     body=bytes,
     body_bytes_max=BLOB_BYTES_MAX,
+    is_frequent=True,
 )
 PUT_BLOBS = Route(
     "PUT",
@@ -51,6 +52,7 @@ PUT_BLOBS = Route(
     replay="never",
     body=service.Blobs,
     body_bytes_max=BATCH_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
+    is_frequent=True,
 )
 CAPABILITIES = Route(
     "GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,), light="market"

@@ -235,7 +235,7 @@ def read_requests(data):
     """Have the node decode `data` as a client's message on a request line."""
     for _, _, body in pop_frames(bytearray(data)):
         scope, content = read_request({"headers": []}, body)
-        assert scope["path"].startswith("/v1/")
+        assert (b"content-length", b"%d" % len(content)) in scope["headers"]
         assert body.endswith(content)
 
 

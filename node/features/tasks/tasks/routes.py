@@ -14,13 +14,22 @@ SUBMIT = Route(
     body=TaskBatch,
     body_bytes_max=1 << 20,
     light="market",
+    is_frequent=True,
 )
 LIST = Route("GET", "/v1/tasks", TaskPage, right="read")
 SHOW = Route("GET", "/v1/tasks/{prefix}", Task, right="read")
-RESULT = Route("GET", "/v1/tasks/{prefix}/result", bytes, right="read", problems=(409,))
+RESULT = Route(
+    "GET", "/v1/tasks/{prefix}/result", bytes, right="read", problems=(409,), is_frequent=True
+)
 LOGS = Route("GET", "/v1/tasks/{prefix}/logs", schemas.TaskLog, right="read", problems=(409,))
 ANSWER = Route(
-    "POST", "/v1/tasks/{prefix}/answer", Task, right="trade", repeat="harmless", body=TaskAnswer
+    "POST",
+    "/v1/tasks/{prefix}/answer",
+    Task,
+    right="trade",
+    repeat="harmless",
+    body=TaskAnswer,
+    is_frequent=True,
 )
 RATE = Route(
     "POST",
