@@ -212,8 +212,7 @@ class AsyncNode:
             The `seller`, and its numbers of `right` and `wrong` answers to this capability.
         """
         body = {"result": calls.find_id(result), "right": read_verdict(right)}
-        rated = await self._caller.ask_json("POST", "/v1/ratings", body=body, is_frequent=True)
-        return cast(responses.Rated, rated)
+        return cast(responses.Rated, await self._caller.ask_json("POST", "/v1/ratings", body=body))
 
     def call_stream(self, capability: str, data: Input) -> AsyncGenerator[bytes, None]:
         """Call a capability as `call` does, and yield its result in pieces as they are made.

@@ -426,9 +426,7 @@ class OpenTask:
 
     async def _send_answer(self, caller: Caller, paid_ppm: int) -> None:
         path = f"/v1/tasks/{self.task}/answer"
-        await caller.ask_json(
-            "POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm}, is_frequent=True
-        )
+        await caller.ask_json("POST", path, {"judged": self.judged}, body={"paid_ppm": paid_ppm})
 
     async def _rate_late(self, caller: Caller, numbers: Iterable[int]) -> None:
         """Rate results that were paid before `accept` saw them. An earlier attempt has rated its
@@ -463,7 +461,7 @@ class OpenTask:
         return decode_results(await self._fetch(caller), len(self.inputs))
 
     async def _fetch(self, caller: Caller) -> bytes:
-        answer = await caller.send("GET", f"/v1/tasks/{self.task}/result", is_frequent=True)
+        answer = await caller.send("GET", f"/v1/tasks/{self.task}/result")
         self.why = read_why(answer.headers)
         return answer.content
 

@@ -2,7 +2,6 @@
 
 from base64 import b64encode
 from collections.abc import Iterable, Iterator
-from functools import partial
 
 from econode.client.caller import Caller
 
@@ -14,14 +13,13 @@ async def put_all(caller: Caller, inputs: Iterable[bytes], sealed: bool = False)
     """Upload the inputs of tasks to the node, encrypted if `sealed`. Returns their digests in the
     same order."""
     params = {"sealed": "true"} if sealed else None
-    put = partial(caller.ask_json, "PUT", is_frequent=True)
     digests = []
     for batch in _split_into_batches(inputs):
         if len(batch) == 1:
-            stored = [await put("/v1/blobs", params, content=batch[0])]
+            stored = [await caller.ask_json("PUT", "/v1/blobs", params, content=batch[0])]
         else:
             body = {"blobs": [b64encode(data).decode() for data in batch]}
-            stored = (await put("/v1/blobs/several", params, body=body))["blobs"]
+            stored = (await caller.ask_json("PUT", "/v1/blobs/several", params, body=body))["blobs"]
         digests += [blob["digest"] for blob in stored]
     return digests
 

@@ -158,10 +158,8 @@ class Caller:
         content: bytes | Upload = b"",
         key: str | None = None,
         answer_s: float | None = None,
-        is_frequent: bool = False,
     ) -> Answer:
-        """Send a request, with retries, and return the response. `answer_s` and `is_frequent` are
-        as in `Request`.
+        """Send a request, with retries, and return the response. `answer_s` is the read timeout.
 
         Raises Refused, NotRunning or NoAnswer.
         """
@@ -174,7 +172,7 @@ class Caller:
             while True:
                 try:
                     request = await self._build_request(
-                        method, path, params, headers, content, answer_s, is_frequent
+                        method, path, params, headers, content, answer_s
                     )
                     answer = await self._transport.ask(request)
                     if answer.status < 400:
@@ -203,16 +201,12 @@ class Caller:
         body: Any = None,
         content: bytes = b"",
         key: str | None = None,
-        is_frequent: bool = False,
     ) -> Any:
         """Send a request and decode its JSON response. `body` is sent as JSON, `content` as raw
         bytes."""
         if body is not None:
             content = json.dumps(body).encode()
-        answer = await self.send(
-            method, path, params, content=content, key=key, is_frequent=is_frequent
-        )
-        return json.loads(answer.content)
+        return json.loads((await self.send(method, path, params, content=content, key=key)).content)
 
     async def open_socket(self, path: str, params: Mapping[str, Any], subprotocol: str) -> Upgraded:
         """Open a WebSocket, for a blocking client. Raises Refused, NotRunning or NoAnswer."""
@@ -337,7 +331,6 @@ class Caller:
         headers: Mapping[str, str],
         content: bytes | Upload,
         answer_s: float | None = None,
-        is_frequent: bool = False,
     ) -> Request:
         address = self._address  # another thread may reset it
         if address is None:
@@ -346,9 +339,7 @@ class Caller:
         if method == "POST":
             authorised |= name_hirer()
         query = {"committee": self.committee, **(params or {})}
-        return Request(
-            method, address.url + path, authorised, query, content, answer_s, is_frequent
-        )
+        return Request(method, address.url + path, authorised, query, content, answer_s)
 
     async def _look(self) -> Address:
         """Find the node's address and check the identity of the server there, so that the API token

@@ -68,8 +68,7 @@ async def call(
     tried = []
     while accept is not None:
         is_right = await judge(accept, result)
-        rating = {"result": result.id, "right": is_right}
-        await caller.ask_json("POST", "/v1/ratings", body=rating, is_frequent=True)
+        await caller.ask_json("POST", "/v1/ratings", body={"result": result.id, "right": is_right})
         if is_right:
             break
         tried.append(result.seller)
@@ -91,10 +90,9 @@ async def call(
 async def _buy(
     caller: Caller, capability: str, content: bytes, params: Mapping[str, Any], key: str | None
 ) -> CallResult:
-    path = _make_path(capability)
     try:
         answer = await caller.send(
-            "POST", path, params, content=content, key=key, answer_s=CALL_S_MAX, is_frequent=True
+            "POST", _make_path(capability), params, content=content, key=key, answer_s=CALL_S_MAX
         )
     except Refused as refused:
         raise _convert_refusal(refused) from None

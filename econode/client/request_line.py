@@ -21,10 +21,9 @@ from urllib.parse import urlencode
 
 from econode.client.wakers import Waker, make_waker, wake_all
 from econode.client.websocket import MESSAGE_BYTES_MAX, SharedSocket, Upgraded
-from econode.errors import Error
+from econode.errors import Error, NotRunning
 
-PREFIX = "/v1/"
-PATH = PREFIX + "requests"
+PATH = "/v1/requests"
 SUBPROTOCOL = "econode-requests"
 FRAME = struct.Struct(">cQI")
 """A frame's header: its kind, the number of its request, and the size of its body."""
@@ -179,8 +178,8 @@ class RequestLine:
                 self._flush()
                 self._read(self._socket)
             self.has_failed = bool(self._asked) and not self._has_answered
-        except Error:  # the node is down, which each request then learns by HTTP
-            pass
+        except Error as error:  # each request then goes by HTTP, and gets its own error
+            self.has_failed = not isinstance(error, NotRunning)
         finally:
             with self._lock:
                 self.ended_s = time.monotonic()

@@ -6,6 +6,7 @@ without an event loop.
 """
 
 import os
+import re
 import time
 import weakref
 from collections.abc import (
@@ -43,6 +44,10 @@ IDLE_MAX = 20
 LINE_PAUSE_S = 60.0
 """After a new request line was refused or broke, its requests use plain HTTP for this long. A proxy
 may be blocking WebSockets."""
+FREQUENT = re.compile(
+    r"POST (run/[^/]+|ratings|tasks|tasks/[^/]+/answer)|PUT blobs(/several)?|GET tasks/[^/]+/result"
+)
+"""The requests that go on the request line if they fit, with their paths after /v1/."""
 _STORED_BYTES_PER_S = 10e6
 """The lowest speed at which a node is expected to encrypt an upload and write it to disk."""
 
@@ -68,7 +73,7 @@ class Request:
     """An HTTP request to the node.
 
     Query `params` that are None are left out. `answer_s` is the read timeout in seconds, by default
-    ANSWER_S_MAX. A request that `is_frequent` goes on the request line if it fits.
+    ANSWER_S_MAX.
     """
 
     method: str
@@ -77,7 +82,6 @@ class Request:
     params: Mapping[str, Any]
     content: bytes | Upload = b""
     answer_s: float | None = None
-    is_frequent: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,16 +193,15 @@ class _Lines:
 
     async def ask(self, request: Request, is_async: bool) -> Answer | None:
         """Send a request on the line; None if it must use HTTP. Raises NoAnswer."""
-        from econode.client import request_line
+        base, prefix, rest = request.url.rpartition("/v1/")
+        content = request.content
+        if isinstance(content, Upload) or not FREQUENT.fullmatch(f"{request.method} {rest}"):
+            return None
+        from econode.client.request_line import encode_request
 
-        base, _, path = request.url.rpartition(request_line.PREFIX)
         headers = dict(request.headers)
         key = (os.getpid(), base, headers.pop("authorization"))
-        if isinstance(request.content, Upload):
-            return None
-        message = request_line.encode_request(
-            request.method, request_line.PREFIX + path, request.params, headers, request.content
-        )
+        message = encode_request(request.method, prefix + rest, request.params, headers, content)
         if message is None or (line := self._find(key)) is None:
             return None
         try:
@@ -213,8 +216,6 @@ class _Lines:
         _close_lines(self._lines)
 
     def _find(self, key: tuple[int, str, str]) -> "RequestLine | None":
-        from econode.client import request_line
-
         line = self._lines.get(key)
         if line is not None and line.ended_s is not None:
             if line.has_failed and time.monotonic() < line.ended_s + LINE_PAUSE_S:
@@ -223,6 +224,8 @@ class _Lines:
                 self._lines.pop(key, None)
             line = None
         if line is None:
+            from econode.client import request_line
+
             _, base, authorization = key
             headers = {"authorization": authorization, **make_handshake(request_line.SUBPROTOCOL)}
             opening = Request("GET", base + request_line.PATH, headers, {})
@@ -260,7 +263,7 @@ class Waiting:
         self._lines = _Lines(verify)
 
     async def ask(self, request: Request) -> Answer:
-        if request.is_frequent and (quick := await self._lines.ask(request, is_async=True)):
+        if quick := await self._lines.ask(request, is_async=True):
             return quick
         with _translate_errors(request):
             client = self._pools.get_client(request)
@@ -321,7 +324,7 @@ class Blocking:
         return self
 
     async def ask(self, request: Request) -> Answer:
-        if request.is_frequent and (quick := await self._lines.ask(request, is_async=False)):
+        if quick := await self._lines.ask(request, is_async=False):
             return quick
         with _translate_errors(request):
             answer = self._pools.get_client(request).request(**_to_httpx_arguments(request))

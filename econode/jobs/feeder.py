@@ -466,16 +466,19 @@ class Feeder(Generic[T]):
                     task["marks"] = b64encode(
                         b"".join(item.mark for item in parcel.inputs)
                     ).decode()
-        key = None if self._key is None else f"{self._key}.{batch[0].inputs[0].number}"
-        (request_key, body) = self.unanswered_request or (key or uuid.uuid4().hex, body)
+        key = f"{self._key or uuid.uuid4().hex}.{batch[0].inputs[0].number}"
+        (request_key, body) = self.unanswered_request or (key, body)
         self.unanswered_request = None
         try:
             return await self.caller.ask_json(
-                "POST", "/v1/tasks", self._params, body=body, key=request_key, is_frequent=True
+                "POST", "/v1/tasks", self._params, body=body, key=request_key
             )
         except Error as error:
             self.unanswered_request = (request_key, body) if is_unanswered(error) else None
             lost_race = error.type in ("insufficient-credits", "too-many-tasks")
-            if not lost_race or key is not None or attempts == 1:
+            if isinstance(error, NoAnswer):  # name the key with which its caller can repeat it
+                own_key = request_key.rpartition(".")[0]
+                raise NoAnswer(error.detail, error.where, own_key, error.is_late) from error
+            if not lost_race or self._key is not None or attempts == 1:
                 raise
         return await self._open_tasks(batch, run_us, attempts - 1)

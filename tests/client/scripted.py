@@ -24,6 +24,9 @@ class Scripted:
             protocol_version = "HTTP/1.1"
 
             def do_GET(self):
+                if self.headers["upgrade"]:  # like a proxy that passes no WebSocket
+                    self.send_error(400)
+                    return
                 body = self.rfile.read(int(self.headers.get("content-length", 0)))
                 headers = {name.lower(): value for name, value in self.headers.items()}
                 script.asked.append((self.command, self.path, headers, body))

@@ -11,7 +11,7 @@ class Node:
     def __init__(self):
         self.log, self.answers = [], 0
 
-    async def ask_json(self, _, path, params=None, body=None, **__):
+    async def ask_json(self, _, path, params=None, body=None):
         if path == "/v1/status":
             return {"position": len(self.log)}
         if path.endswith("/answer"):
@@ -24,7 +24,7 @@ class Node:
         for position, fact in enumerate(self.log[params["from"] - 1 :], params["from"]):
             yield "event", {"id": "ab", "position": position, "fact": fact}
 
-    async def send(self, *_, **__):
+    async def send(self, *_):
         return SimpleNamespace(content=b"result", headers={})
 
 

@@ -20,7 +20,7 @@ GOOD, BAD = "1a" * 32, "2b" * 32
 def server():
     """Does one task, and fails at the other."""
     ends = [
-        {"id": task, "fact": {"kind": "task_ended", "outcome": outcome}}
+        {"id": task, "position": 8, "fact": {"kind": "task_ended", "outcome": outcome}}
         for task, outcome in ((GOOD, "settled"), (BAD, "failed"))
     ]
     events = "".join(f"id: 8.0\nevent: task\ndata: {json.dumps(end)}\n\n" for end in ends)

@@ -133,7 +133,7 @@ class Node:
     def __init__(self):
         self.paid = {}
 
-    async def ask_json(self, _, path, params=None, body=None, **__):
+    async def ask_json(self, _, path, params=None, body=None):
         if path == "/v1/status":
             return {"position": 1}
         if path.endswith("/answer"):
@@ -145,7 +145,7 @@ class Node:
         yield "", {"id": "first", "fact": {"kind": "task_ended", "outcome": "failed"}}
         yield "", {"id": "copy", "fact": {"kind": "task_ended", "outcome": "settled"}}
 
-    async def send(self, _, path, **__):
+    async def send(self, _, path, *__):
         return SimpleNamespace(content=path.split("/")[3].encode(), headers={})
 
 

@@ -70,7 +70,7 @@ class NodeWithTask(ForgetfulNode):
         super().__init__(*events)
         self.state = state
 
-    async def ask_json(self, _, path, **__):
+    async def ask_json(self, _, path):
         task = {"id": "ab", "state": self.state, "verification": "accepted", **UNASSIGNED}
         return {"position": 9} if path == "/v1/status" else task
 
