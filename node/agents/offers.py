@@ -1,8 +1,11 @@
 """The capabilities that this node sells, with their prices, judges and allowed buyers.
 
 They come from config.toml, or are "loans": capabilities that another program of the owner
-(`econode serve`) provides for as long as it runs. A loan ends when it is withdrawn or no longer
-renewed. The node then stops bidding for it, but keeps it until the tasks already won have ended.
+(`econode serve`) provides for as long as it runs. A loan ends when it is withdrawn or its program
+has gone. The node then stops bidding for it, but keeps it until the tasks already won have ended.
+
+A missed renewal does not show that the program has gone: it, or this node, may only be slow. So
+while the program's port is open, the loan is "late". It stays offered, but takes no new work.
 
 A capability is a type of task, and its judge is a program that scores its results. The capability
 `native` runs buyers' own functions. A trial is a rerun of checked tasks, which shows whether this
@@ -34,6 +37,7 @@ from node.scripts.forms import FUELLED
 from node.text.tolerances import encode_tolerance
 from node.work.admission import Admission, read_resources
 from node.work.executor import Executor, Limits
+from node.work.health import is_port_closed
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.checking import WAYS
@@ -45,15 +49,17 @@ from protocols.genesis import PPM
 logger = logging.getLogger("econode.agent")
 
 LEASE_SECONDS = 5.0
-"""A program that has not renewed its loan for this long counts as gone."""
+"""A loan that has not been renewed for this long is late, and its program's port is probed."""
+LATE_SECONDS_MAX = 60.0
+"""A program counts as gone once its loan has been late for this long, even if its port is open."""
 LOOK_SECONDS = 0.5
 """The interval at which ended loans are cleaned up."""
 
 
 @dataclass(slots=True)
 class Loan:
-    """A capability that another program provides. It expires at `until` (trio's clock) unless the
-    program renews it.
+    """A capability that another program provides. Its port is probed at `until` (trio's clock),
+    unless the program renews it before.
     """
 
     item: config.Capability
@@ -64,9 +70,21 @@ class Loan:
     until: float
     is_withdrawn: bool = False
     is_lost: bool = False
-    """Whether the loan has expired and a warning about that was logged."""
+    """Whether the program counts as gone."""
+    probes: int = 0
+    """How often its port was found open since the last renewal. The node counts probes instead of
+    seconds, so that the time in which it stood still itself is not held against the program."""
     limits: Limits | None = None
     sample: Sample | None = None
+
+    @property
+    def is_late(self) -> bool:
+        return self.probes > 0
+
+    def renew(self) -> None:
+        self.until = trio.current_time() + LEASE_SECONDS
+        self.is_lost = False
+        self.probes = 0
 
 
 class Offers:
@@ -266,7 +284,9 @@ class Offers:
     def list_away(self) -> frozenset[bytes]:
         """The ids of the capabilities not to bid for now."""
         is_healthy = self._executor.health.can_run
-        return frozenset(id_ for id_ in self._specs if not self._is_available(id_, is_healthy))
+        late = [loan.spec.id for loan in self.loans.values() if loan.is_late]
+        away = (id_ for id_ in self._specs if not self._is_available(id_, is_healthy))
+        return frozenset((*late, *away))
 
     def _is_available(self, capability: bytes, is_healthy: Callable[[bytes], bool]) -> bool:
         """Whether the capability is available, and it and its judge pass the check `is_healthy`."""
@@ -285,27 +305,26 @@ class Offers:
     # --- loans --------------------------------------------------------------------------------
 
     def is_running(self, loan: Loan) -> bool:
-        return not loan.is_withdrawn and trio.current_time() < loan.until
+        return not (loan.is_withdrawn or loan.is_lost)
 
     def lend(self, item: config.Capability, jobs: int, limits: Limits | None = None) -> Loan:
         """Offer the service `item` for LEASE_SECONDS; the program repeats the call to renew it.
 
         A loan of the same name is renewed, or replaced if its settings differ.
         """
-        expires_at = trio.current_time() + LEASE_SECONDS
         loan = self.loans.get(item.name)
         if loan is not None and (loan.item, loan.limits) == (item, limits):
             is_plain_renewal = self.is_running(loan) and loan.jobs == jobs
             loan.jobs = jobs
-            loan.until = expires_at
             loan.is_withdrawn = False
-            loan.is_lost = False
+            loan.renew()
             if not is_plain_renewal:
                 self._start_loan(loan)
             return loan
         if loan is not None:
             self._remove_loan(loan)
         spec = make_spec(item)
+        expires_at = trio.current_time() + LEASE_SECONDS
         loan = self.loans[item.name] = Loan(item, spec, make_judge(item, spec), jobs, expires_at)
         loan.limits = limits
         self._judges[spec.id] = None if loan.judge is None else loan.judge.id
@@ -325,7 +344,7 @@ class Offers:
         """
         was_withdrawn = loan.is_withdrawn
         loan.is_withdrawn = True
-        loan.until = trio.current_time() + LEASE_SECONDS
+        loan.renew()
         if not was_withdrawn:
             self.note_change()
         return self._clean_up_loan(loan)
@@ -343,17 +362,23 @@ class Offers:
         return max(tasks, runs)
 
     async def run(self) -> None:
-        """Clean up expired and withdrawn loans, until cancelled."""
+        """Probe the programs that have not renewed, and clean up ended loans, until cancelled."""
         while True:
             await await_beat(LOOK_SECONDS)
+            for loan in list(self.loans.values()):
+                if not loan.is_lost and trio.current_time() >= loan.until:
+                    await self._probe(loan)
             for loan in list(self.loans.values()):
                 if not self.is_running(loan):
                     self._clean_up_loan(loan)
 
-    def _clean_up_loan(self, loan: Loan) -> int:
-        """Forget an ended loan once it has no tasks under way; returns their number."""
-        is_gone = trio.current_time() >= loan.until
-        if is_gone and not loan.is_lost:
+    async def _probe(self, loan: Loan) -> None:
+        """Decide whether the program of a loan that was not renewed is late, or has gone."""
+        until = loan.until
+        is_closed = await is_port_closed(str(loan.item.target))
+        if loan.until != until or self.loans.get(loan.item.name) is not loan:
+            return  # it was renewed, replaced or removed meanwhile
+        if is_closed or loan.probes * LEASE_SECONDS >= LATE_SECONDS_MAX:
             loan.is_lost = True
             logger.warning(
                 "capability %s is offered no longer: the program that did its work has gone",
@@ -361,10 +386,22 @@ class Offers:
                 extra=about("loan_lost", capability=loan.spec.id),
             )
             self.note_change()
+            return
+        if not loan.is_late:
+            logger.info(
+                "capability %s gets no new work until its program answers again",
+                loan.spec.name,
+                extra=about("loan_late", capability=loan.spec.id),
+            )
+        loan.probes += 1
+        loan.until = trio.current_time() + LEASE_SECONDS
+
+    def _clean_up_loan(self, loan: Loan) -> int:
+        """Forget an ended loan once it has no tasks under way; returns their number."""
         under_way = self.count_under_way(loan)
         if not under_way:
             self._remove_loan(loan)
-        elif is_gone and loan.is_withdrawn:
+        elif loan.is_lost and loan.is_withdrawn:
             self._stop_loan(loan)  # the program is gone: let other sellers do the work soon
         return under_way
 

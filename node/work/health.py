@@ -6,6 +6,7 @@ A missing program or module is noticed without running it. A service that cannot
 capability that keeps failing, is paused, each time for twice as long, and then tried once more.
 """
 
+import errno
 import logging
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
@@ -191,6 +192,20 @@ class Health:
             logger.info(
                 "capability %s can run", name, extra=about("capability_back", capability=id_)
             )
+
+
+async def is_port_closed(url: str) -> bool:
+    """Whether the system refuses connections to a program at an IPv4 address, as it does once the
+    program has ended. It accepts them for a program that is busy or stopped. A timeout or another
+    error proves nothing, since this node may be the one that is overloaded.
+    """
+    parts = urlsplit(url)
+    try:
+        with trio.move_on_after(CONNECT_SECONDS_MAX), trio.socket.socket() as probe:
+            await probe.connect((parts.hostname, parts.port))
+    except OSError as error:
+        return error.errno == errno.ECONNREFUSED
+    return False
 
 
 async def find_silence(url: str) -> str | None:

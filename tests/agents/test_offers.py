@@ -1,11 +1,12 @@
 """What programs lend a node: offered while they renew it, and worked for until nothing is left."""
 
+import socket
 from types import SimpleNamespace
 
 import pytest
 import trio
 
-from node.agents.offers import LEASE_SECONDS, LOOK_SECONDS, Offers
+from node.agents.offers import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, Offers
 from node.home.config import Capability, Config
 from node.work.executor import Executor, Limits
 
@@ -16,6 +17,19 @@ OWN = Capability(name="own", kind="command", target=("cat",))
 def make_item(port=1, **other):
     url = f"http://node:secret@127.0.0.1:{port}/"
     return Capability(name="lent", kind="http", target=url, price_base=7, **other)
+
+
+@pytest.fixture
+def port():
+    """A program's port. It refuses connections until it listens, and never answers."""
+    with socket.socket() as bound:
+        bound.bind(("127.0.0.1", 0))
+        yield bound
+
+
+@pytest.fixture
+def item(port):
+    return make_item(port.getsockname()[1])
 
 
 @pytest.fixture
@@ -42,17 +56,56 @@ def make_task(offers, **about):
     return SimpleNamespace(capability=loan.spec.id, **(plain | about))
 
 
-async def test_a_loan_ends_with_its_lease(offers, autojump_clock):
-    loan = offers.lend(make_item(), 1)
+async def test_a_loan_ends_with_its_lease(offers, item, autojump_clock):
+    loan = offers.lend(item, 1)
     for _ in range(3):
         await trio.sleep(0.9 * LEASE_SECONDS)
         assert list_names(offers) == ["lent"]
-        assert offers.lend(make_item(), 1) is loan
+        assert offers.lend(item, 1) is loan
     assert offers.costs[loan.spec.id].base == 7
     await trio.sleep(LEASE_SECONDS + 1)
     assert list_names(offers) == []
     assert not offers.loans
     assert loan.spec.id not in offers.costs
+
+
+async def test_a_slow_program_stays_offered_and_gets_no_work(offers, port, item, autojump_clock):
+    port.listen()
+    loan = offers.lend(item, 1)
+    changes = offers.changes
+    await trio.sleep(LATE_SECONDS_MAX)
+    assert (list_names(offers), offers.list_away()) == (["lent"], {loan.spec.id})
+    assert offers.lend(item, 1) is loan
+    assert (offers.list_away(), offers.changes) == (set(), changes)
+
+
+@pytest.mark.parametrize("dies", [True, False])
+async def test_a_slow_program_is_withdrawn_in_the_end(offers, port, item, dies, autojump_clock):
+    port.listen()
+    offers.lend(item, 1)
+    await trio.sleep(LEASE_SECONDS + 1)
+    if dies:
+        port.shutdown(socket.SHUT_RDWR)
+    await trio.sleep(LEASE_SECONDS + 1 if dies else 2 * LATE_SECONDS_MAX)
+    assert not offers.loans
+
+
+async def test_a_node_that_stood_still_keeps_its_offers(offers, port, item, autojump_clock):
+    port.listen()
+    loan = offers.lend(item, 1)
+    autojump_clock.jump(10 * LATE_SECONDS_MAX)
+    assert list_names(offers) == ["lent"]
+    await trio.sleep(LEASE_SECONDS)
+    assert offers.lend(item, 1) is loan
+
+
+async def test_a_slow_program_may_finish_its_work(offers, port, item, tasks, autojump_clock):
+    port.listen()
+    loan = offers.lend(item, 1)
+    tasks[1] = make_task(offers)
+    offers.withdraw(loan)
+    await trio.sleep(3 * LEASE_SECONDS)
+    assert loan.spec in offers._executor.list_specs()
 
 
 async def test_what_was_won_is_worked_for_after_the_offer(offers, tasks, autojump_clock):
@@ -74,15 +127,15 @@ async def test_what_was_won_is_worked_for_after_the_offer(offers, tasks, autojum
 
 
 async def test_a_program_that_left_gives_its_work_back_and_one_that_died_may_return(
-    offers, tasks, autojump_clock
+    offers, item, tasks, autojump_clock
 ):
     run = offers._executor
-    loan = offers.lend(make_item(), 1)
+    loan = offers.lend(item, 1)
     tasks[1] = make_task(offers)
     await trio.sleep(LEASE_SECONDS + 1)
     assert offers.list_away() == {loan.spec.id}
     assert loan.spec.id in run._registry.specs  # it is asked again, while the task leaves time
-    assert offers.lend(make_item(), 1) is loan
+    assert offers.lend(item, 1) is loan
     assert not offers.list_away()
     offers.withdraw(loan)
     await trio.sleep(LEASE_SECONDS + 1)

@@ -267,9 +267,10 @@ class OfferService:
     async def _is_served_elsewhere(self, entry: Capability, existing: Loan) -> bool:
         """Whether the offer `existing`, which has the same name, belongs to another program that is
         still running. Its port is probed, because an offer stays valid briefly after its program
-        ends.
+        ends. A program that is late with its renewals may be replaced, since it may be suspended.
         """
-        if entry.target == existing.item.target or not self._offers.is_running(existing):
+        is_renewed = self._offers.is_running(existing) and not existing.is_late
+        if entry.target == existing.item.target or not is_renewed:
             return False
         return await find_silence(str(existing.item.target)) is None
 
