@@ -33,6 +33,7 @@ from node.agents.pack_runs import run_pack
 from node.agents.pricing.bids import OwnBids
 from node.agents.recall import find_committed_result
 from node.agents.runs import Runs
+from node.agents.silent_auctions import SilentAuctions
 from node.agents.spot_checks import SpotChecker
 from node.consensus.listeners import Woken
 from node.logger.lines import about
@@ -57,7 +58,7 @@ from protocols.agents.plan import (
 from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
 from protocols.economy.model import Duty
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, Offer
+from protocols.economy.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
 from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed
 
@@ -147,6 +148,7 @@ class Agent(Woken):
         """The runs that recover, after a restart, the results that the agent had committed to. They
         search the blob store first, and otherwise run the task again.
         """
+        self._silent_auctions = SilentAuctions()
         self._run_ended = trio.Event()
         self._began_at = self._offered_at = float("-inf")
         self._has_given_up = False
@@ -192,7 +194,8 @@ class Agent(Woken):
         self._news.set()
         async with trio.open_nursery() as nursery:
             while True:
-                with trio.move_on_after(self._finder.get_wait_s(OFFER_PAUSE_SECONDS)):
+                wait_s = self._silent_auctions.get_wait_s(OFFER_PAUSE_SECONDS)
+                with trio.move_on_after(self._finder.get_wait_s(wait_s)):
                     await self._news.wait()
                 self._news = trio.Event()
                 self._seen = None
@@ -390,6 +393,7 @@ class Agent(Woken):
         pool = place.seat.core.pool
         books = place.chain.state.books
         me = self._node.key.public
+        self._silent_auctions.look(books)
         if not (books.list_todo(me) or books.list_overdue()):
             return
         pooled_operations = ((request.signer, request.operation) for request in pool.requests())
@@ -405,14 +409,21 @@ class Agent(Woken):
             findings = replace(findings, scores={**failed, **findings.scores})
             unsent = {task.id for task in books.list_waiting(me) if task.delivers_files}
             findings = replace(findings, undelivered=frozenset(unsent - findings.receipts.keys()))
-        for body in self._planner.plan_operations(
+        for planned in self._planner.plan_operations(
             place.chain.state,
             self._outcomes,
             account.get_pending(),
             pooled_operations,
             replace(findings, away=unavailable, loads=loads, samples=self._checker.samples),
         ):
-            if only_reveals and not isinstance(body, REVEALS):
+            if only_reveals and not isinstance(planned, REVEALS):
+                continue
+            body = (
+                self._silent_auctions.drop_early(planned)
+                if isinstance(planned, Inventory)
+                else planned
+            )
+            if body is None:
                 continue
             if account.try_submit(body) is None:
                 return
