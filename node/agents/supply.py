@@ -87,7 +87,7 @@ def read_supply(
     if terms is not None:
         eligible = state.books.select_able(eligible, capability, terms)
     active = [key for key in eligible if not state.books.agents[key].paused] or eligible
-    offered = (item for key in eligible for item in state.get_offer(key) or ())
+    offered = (item for key in active for item in state.books.agents[key].capabilities)
     names = [item.name for item in offered if item.id == capability]
     # The capability is priced by fuel (counted instructions) if most of its offers are.
     fuelled_count = sum(name in RATES for name in names)

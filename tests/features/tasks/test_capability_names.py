@@ -31,7 +31,7 @@ def _state(*offers, bonds=None):
         get_standing_bond=held.get,
         parameters=SimpleNamespace(bond_min=BOND),
         committee=SimpleNamespace(is_member=lambda _: True),
-        books=SimpleNamespace(agreeing_min=2),
+        books=SimpleNamespace(agreeing_min=2, agents={}),
     )
 
 

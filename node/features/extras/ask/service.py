@@ -14,7 +14,7 @@ from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.schema import U63_MAX
 from node.agents.supply import gather_supply, quote_task
 from node.features.extras.ask.schemas import Asked, AskOrder, AskPlan, AskPlanOrder
-from node.features.tasks.tasks.capability_names import choose_capability, list_names
+from node.features.tasks.tasks.capability_names import choose_capability, explain_pause, list_names
 from node.features.tasks.tasks.service import TaskService
 from node.features.tasks.tasks.specs import is_sealed_here
 from node.home.ask_rules import load_rules
@@ -207,6 +207,9 @@ def _make_options(terms: TaskTerms) -> TaskOptions:
 
 
 def _explain_absence(places: Sequence[Place], named: str) -> Problem:
+    for place in places:
+        if paused := explain_pause(place.chain.state, named):
+            return paused
     names = sorted({name for place in places for name in list_names(place.chain.state).values()})
     remedy = f"offered now: {', '.join(names) or 'nothing'}"
     return Problem(

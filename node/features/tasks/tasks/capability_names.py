@@ -36,7 +36,7 @@ _NATIVE_ID = make_spec(NATIVE).id
 _NATIVE_VERSION = re.compile(r"3\.[0-9]+-\w+-[0-9]+")
 """The versions of the built-in `native`. An owner's own capability may be called `native`, too, but
 has another version."""
-_Offers = Mapping[bytes, Sequence[OfferedCapability]]
+OffersBySeller = Mapping[bytes, Sequence[OfferedCapability]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,7 +76,7 @@ def choose_capability(
     named: str,
     verification: Verification | None = None,
     buyer: bytes = b"",
-    offers: _Offers | None = None,
+    offers: OffersBySeller | None = None,
 ) -> Chosen:
     """Find the capability that sellers now offer as `named`: NAME, NAME@VERSION or an id in hex.
 
@@ -127,6 +127,28 @@ def list_names(state: EconomyState) -> dict[bytes, str]:
     return {id_: name for _, id_, name in ascending}  # the last, most common name wins
 
 
+def list_paused_offers(state: EconomyState) -> OffersBySeller:
+    """The offers of the sellers that the committee has paused, which `state.offers` leaves out."""
+    agents = state.books.agents.items()
+    return {key: agent.capabilities for key, agent in agents if agent.paused and not agent.banned}
+
+
+def explain_pause(
+    state: EconomyState, query: str, verification: Verification | None = None
+) -> Problem | None:
+    """For a name that no active seller offers: the Problem if paused sellers do, or else None."""
+    claims = _list_claims(state, list_paused_offers(state), query=query)
+    if not any(
+        _matches(x.item, query) and verification in (None, x.item.verification) for x in claims
+    ):
+        return None
+    detail = f"every agent that offers {query!r} is paused, because its node missed a deadline"
+    remedy = (
+        "try again: a node that was only slow offers again by itself, and so does a restarted one"
+    )
+    return Problem("unknown-capability", detail, remedy=remedy, status=404)
+
+
 def _matches(item: OfferedCapability, query: str) -> bool:
     return query in (item.name, f"{item.name}@{item.version}", item.id.hex())
 
@@ -140,7 +162,7 @@ def _measure_support(state: EconomyState, agents: list[bytes]) -> tuple[int, int
 
 
 def _list_claims(
-    state: EconomyState, offers: _Offers, buyer: bytes = b"", query: str = ""
+    state: EconomyState, offers: OffersBySeller, buyer: bytes = b"", query: str = ""
 ) -> list[_Claim]:
     """List one description for each offered capability id. If its sellers describe it differently,
     `_choose_claim` picks the description.
@@ -201,8 +223,10 @@ def _has_required_verification(item: OfferedCapability) -> bool:
 
 
 def _explain_absence(
-    state: EconomyState, offers: _Offers, query: str, verification: Verification | None
+    state: EconomyState, offers: OffersBySeller, query: str, verification: Verification | None
 ) -> Problem:
+    if paused := explain_pause(state, query, verification):
+        return paused
     names = sorted({claim.item.name for claim in _list_claims(state, offers)})
     detail = f"no agent offers {query!r}"
     if verification:

@@ -9,6 +9,7 @@ from node.features.tasks.tasks.follow_ups import FollowUps
 from node.features.tasks.tasks.handlers import TaskHandlers
 from node.features.tasks.tasks.hurrier import Hurrier
 from node.features.tasks.tasks.key_giver import KeyGiver
+from node.features.tasks.tasks.pauses import Pauses
 from node.features.tasks.tasks.planner import TaskPlanner
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.run_times import RunTimes
@@ -31,6 +32,7 @@ FEATURE = Feature(
     ),
     per_committee=(
         KeyGiver,
+        Pauses,
         TaskAgreements,
         Teller,
         RunTimes,

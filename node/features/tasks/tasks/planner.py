@@ -11,10 +11,10 @@ from node.agents.supply import gather_supply, quote_task
 from node.features.tasks.forecasts.jobs import forecast_job
 from node.features.tasks.forecasts.service import Forecasts
 from node.features.tasks.tasks import schemas
-from node.features.tasks.tasks.capability_names import Chosen
+from node.features.tasks.tasks.capability_names import Chosen, choose_capability
 from node.features.tasks.tasks.run_reports import RunReports
 from node.features.tasks.tasks.shortlists import TaskSketch, make_shortlist
-from node.features.tasks.tasks.specs import Offering, choose_for, gather_rivals, make_checked_terms
+from node.features.tasks.tasks.specs import Offering, gather_rivals, make_checked_terms
 from node.place import Place
 from node.schemas.task_options import TaskOptions
 from node.services.readers import Readers
@@ -34,7 +34,8 @@ class TaskPlanner:
         place = self._place
         await place.services[Readers].catch_up()
         verification = request.options.get_verification()
-        capability = choose_for(place, request.capability, verification)
+        me = place.node.key.public
+        capability = choose_capability(place.chain.state, request.capability, verification, me)
         offerings = await gather_rivals(capability, partial(self._gather, request.options))
         sketch = TaskSketch(request.options, request.budget, request.input_bytes)
         shortlist = make_shortlist(place, offerings, sketch)
@@ -51,7 +52,7 @@ class TaskPlanner:
         )
         quote = quote_task(place, supply, task)
         demand = make_demand(capability.id, request.count, quote)
-        plan = plan_tasks(place.chain.state, place.node.key.public, demand, supply.recent)
+        plan = plan_tasks(place.chain.state, me, demand, supply.recent)
         favourite = shortlist.choice and compute_peer_id(shortlist.choice.favourite.seller)
         expected = (f"{favourite} is expected to win: {shortlist.why}",) if favourite else ()
         return schemas.TaskPlan(

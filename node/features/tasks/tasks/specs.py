@@ -9,6 +9,7 @@ refusal costs a fee.
 
 import dataclasses
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import NamedTuple
 
@@ -29,6 +30,7 @@ from node.features.tasks.forecasts.service import Forecasts
 from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.tasks.agreements import TaskAgreements
 from node.features.tasks.tasks.capability_names import Chosen, choose_capability
+from node.features.tasks.tasks.pauses import Pauses
 from node.place import Place
 from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
@@ -235,8 +237,20 @@ async def is_sealed_here(place: Place, digest: bytes) -> bool:
 
 
 def choose_for(place: Place, name: str, verification: Verification | None) -> Chosen:
-    """The capability that a name means for this node as the buyer. Raises Problem."""
-    return choose_capability(place.chain.state, name, verification, place.node.key.public)
+    """The capability that a name means for this node as the buyer. Raises Problem.
+
+    If no active seller offers it, those count that were paused a moment ago: the committee queues a
+    task until one of them is back.
+    """
+    choose = partial(
+        choose_capability, place.chain.state, name, verification, place.node.key.public
+    )
+    try:
+        return choose()
+    except Problem:
+        with suppress(Problem):
+            return choose(place.services[Pauses].list_expected_back())
+        raise
 
 
 def make_votes(place: Place, chosen: Chosen, options: TaskOptions) -> VoteTerms | None:

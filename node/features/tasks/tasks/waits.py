@@ -20,7 +20,7 @@ from econode.formats import failure_codes
 from node.agents.blocked import explain_block
 from node.agents.fit import find_misfit
 from node.agents.supply import read_supply
-from node.features.tasks.tasks.capability_names import list_names
+from node.features.tasks.tasks.capability_names import list_names, list_paused_offers
 from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
@@ -65,6 +65,8 @@ class Waits:
         self._names: dict[bytes, str] = {}
         self._former_names: dict[bytes, str] = {}
         self._seller_counts: Counter[bytes] = Counter()
+        self._paused: set[bytes] = set()
+        """The capabilities that paused sellers offer."""
         self._blocks: dict[bytes, str] = {}
         """By capability, the explanations that were needed so far."""
 
@@ -125,6 +127,8 @@ class Waits:
         if market is not None and market.halted_until_ms is not None and row.state == "opened":
             return "its market is halted", market.halted_until_ms
         if not self._seller_counts[row.capability]:
+            if row.capability in self._paused:
+                return "every agent that offers it is paused, because it missed a deadline", None
             return "no agent offers its capability now", None
         books = self._chain.state.books
         task = books.tasks.get(row.task)
@@ -186,6 +190,7 @@ class Waits:
         self._names = list_names(state)
         self._blocks = {}
         self._seller_counts = Counter(item.id for _, items in state.offers() for item in items)
+        self._paused = {item.id for items in list_paused_offers(state).values() for item in items}
         self._cached_for = (state.position, state.books)
 
 
