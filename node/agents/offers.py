@@ -5,7 +5,7 @@ They come from config.toml, or are "loans": capabilities that another program of
 has gone. The node then stops bidding for it, but keeps it until the tasks already won have ended.
 
 A missed renewal does not show that the program has gone: it, or this node, may only be slow. So
-while the program's port is open, the loan is "late". It stays offered, but takes no new work.
+while the program's port is open, the loan is "late". It stays offered, but takes no new task.
 
 A capability is a type of task, and its judge is a program that scores its results. The capability
 `native` runs buyers' own functions. A trial is a rerun of checked tasks, which shows whether this
@@ -283,10 +283,13 @@ class Offers:
 
     def list_away(self) -> frozenset[bytes]:
         """The ids of the capabilities not to bid for now."""
+        return self.list_unable() | {loan.spec.id for loan in self.loans.values() if loan.is_late}
+
+    def list_unable(self) -> frozenset[bytes]:
+        """The ids of the capabilities that cannot run now. A late program may be only slow, and a
+        call has no deadline that it could miss."""
         is_healthy = self._executor.health.can_run
-        late = [loan.spec.id for loan in self.loans.values() if loan.is_late]
-        away = (id_ for id_ in self._specs if not self._is_available(id_, is_healthy))
-        return frozenset((*late, *away))
+        return frozenset(id_ for id_ in self._specs if not self._is_available(id_, is_healthy))
 
     def _is_available(self, capability: bytes, is_healthy: Callable[[bytes], bool]) -> bool:
         """Whether the capability is available, and it and its judge pass the check `is_healthy`."""

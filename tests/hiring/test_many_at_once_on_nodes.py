@@ -15,7 +15,7 @@ from devnet.bench.jobs.lab import Lab
 from econode.client.caller import Caller
 from econode.client.websocket import MESSAGE_BYTES_MAX
 from protocols.genesis import Parameters
-from tests.waiting import wait_until
+from tests.system.network import wait_until
 
 RUNS = Counter()
 GATE = threading.Event()

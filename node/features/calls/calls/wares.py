@@ -349,7 +349,7 @@ class Wares:
         unavailable = {
             strike.capability for strike in state.list_strikes(me) if strike.renewed_ms is None
         }
-        unavailable |= self._offers.list_away()
+        unavailable |= self._offers.list_unable()
         previous = self._capabilities
         self._capabilities = {}
         self._timed = {}
