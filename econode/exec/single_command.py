@@ -6,7 +6,7 @@ runs at both.
 
 import threading
 import time
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from typing import TYPE_CHECKING
 
 import msgspec
@@ -20,6 +20,7 @@ from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
 from econode.exec.run.announcement import announce_award
+from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.foreground import attend
 from econode.exec.run.purchase import Purchase, buy, upload
 from econode.exec.run.standard_input import forward_input
@@ -59,10 +60,15 @@ def run_single(job: OpenJob, placer: Placer, packer: Packer) -> int:
         purchase = award.purchase
         if ports is not None:
             ports.start(purchase.command.seller, purchase.command.run)
-        if (ending := attend(job, purchase)) is None:
+        shipment = purchase.parcel.shipment
+        early = EarlyDownload(
+            purchase.command.seller, shipment.project, job.short_id, shipment.baseline
+        )
+        cleanup.enter_context(closing(early))
+        if (ending := attend(job, purchase, early)) is None:
             return INTERRUPTED_EXIT_CODE
         packer.stop_supplying()
-        return deliver(job, packer, purchase, ending)
+        return deliver(job, packer, purchase, ending, early.staging)
 
 
 def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:

@@ -4,6 +4,7 @@ A key identifies one chunk. A recipe is the concatenated keys of a file's or a m
 """
 
 import time
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from functools import cache
 from itertools import compress
@@ -168,14 +169,25 @@ def download(
     if all(key in enclosed for key in keys):
         yield from (enclosed[key] for key in keys)
         return
-    batches = list(batch_keys(keys))
     meter = Meter(display, "fetching", count_bytes(b"".join(keys)))
-    requests = (messages.encode(Get(b"".join(batch))) for batch in batches)
-    for batch, response in zip(batches, seller.ask_all(requests, Chunks), strict=True):
-        if list(map(make_key, response.chunks)) != batch:
+    for chunks in download_batches(seller, batch_keys(keys)):
+        meter.add(sum(map(len, chunks)))
+        yield from chunks
+
+
+def download_batches(seller: ChunkHost, batches: Iterable[list[bytes]]) -> Iterator[list[bytes]]:
+    """Yield the verified chunks of each batch of keys, with several under way. Raises Problem."""
+    asked = deque[list[bytes]]()
+
+    def ask() -> Iterator[bytes]:
+        for batch in batches:
+            asked.append(batch)
+            yield messages.encode(Get(b"".join(batch)))
+
+    for response in seller.ask_all(ask(), Chunks):
+        if list(map(make_key, response.chunks)) != asked.popleft():
             raise seller.make_problem("it has sent other content than it had named")
-        meter.add(sum(map(len, response.chunks)))
-        yield from response.chunks
+        yield response.chunks
 
 
 def download_manifest(

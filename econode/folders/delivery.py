@@ -28,7 +28,7 @@ from econode.folders.sent_repositories import (
     is_sent,
     split_path,
 )
-from econode.folders.staging import Download, stage
+from econode.folders.staging import Download, Staging
 from econode.formats.commands.manifest import Entry, Kind, list_parents
 from econode.project.build_state import find_environments
 from econode.project.file_kinds import Classifier, FileKind
@@ -53,9 +53,13 @@ _OUTSIDE = "it was written outside the project, and later runs will not find it"
 
 
 class Delivery:
-    """Delivers the files of one run, once. Methods raise Problem or OSError."""
+    """Delivers the files of one run, once. Methods raise Problem or OSError.
 
-    def __init__(self, project: Project, run: Run) -> None:
+    The run's `staging` may already have parts of its files.
+    """
+
+    def __init__(self, project: Project, run: Run, staging: Staging | None = None) -> None:
+        self._staging = staging or Staging(project, run.name)
         self._project = project
         self._history = project.history
         self._run = run
@@ -92,7 +96,7 @@ class Delivery:
         files = [entry for entry in changes.values() if entry.kind is Kind.FILE]
         local = self._list_local_chunks(files, known)
         with (
-            stage(self._project, self._run.name, files, local, download) as staged,
+            self._staging.stage(files, local, download) as staged,
             self._history.lock_folder(),
         ):
             try:
@@ -119,8 +123,9 @@ class Delivery:
         self.report.outside |= {_locate_outside(entry.path): entry for entry in results}
         files = [entry for entry in results if not self._is_saved(folder + entry.path, entry)]
         no_chunks = LocalChunks(b"", (), {})
+        staging = Staging(self._project, f"{self._run.name}-outside")
         with (
-            stage(self._project, self._run.name, files, no_chunks, download) as staged,
+            staging.stage(files, no_chunks, download) as staged,
             self._history.lock_folder(),
         ):
             for path, source in staged.items():

@@ -12,14 +12,14 @@ import time
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, ExitStack, contextmanager, nullcontext, suppress
 from dataclasses import dataclass, field
-from itertools import chain, starmap
+from itertools import chain
 from pathlib import Path
 
 from econode.folders import chunking
 from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp, write_file
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
-from econode.formats.commands.messages import BATCH_BYTES
+from econode.formats.commands.messages import BATCH_BYTES, Piece
 from econode.project.filtering import CACHE_FOLDERS
 from identity.errors import InvalidSchema
 from node.folders.chunk_store import ChunkStore
@@ -29,6 +29,8 @@ from node.problem import Problem
 Entries = Mapping[bytes, Entry]
 ReadChunks = Callable[[Sequence[bytes]], list[bytes]]
 BYTES_PER_ENTRY = 4_096
+_ANNOUNCED_BYTES_MIN = 256 << 10
+"""A smaller file is not worth a request of its own, so it travels with others after the outcome."""
 _TO_LIST = stat.S_IRUSR | stat.S_IXUSR
 _NAME_CODEC = sys.getfilesystemencoding(), sys.getfilesystemencodeerrors()
 """The encoding of file names. Calling `os.fsencode` for each name would slow a walk by a tenth."""
@@ -230,15 +232,18 @@ class Checkout:
         bytes_max: int,
         is_over: bool,
         skips_environments: bool = False,
+        announce: Callable[[list[Piece]], object] | None = None,
     ) -> bytes:
         """Store what differs from `base`, and return the recipe of that manifest.
 
         At most `bytes_max` are read. Unless the command `is_over`, the folder is left untouched.
         With `skips_environments`, a new folder of installed packages is no change.
+        `announce` gets the pieces of large files as soon as the store has their chunks.
         """
         walk = _Walk(self._store, self._entries, self._stamps, mounted, bytes_max, is_over)
         if skips_environments:
             walk.given = base
+        walk.announce = announce
         with self._store.suspend_eviction():
             # A write through a mapping may keep a file's stamp, so the last collection reads all.
             if is_over or self._collected.deletions != self._store.deletions:
@@ -314,6 +319,9 @@ class _Walk:
         """The files that the last pass has read, and those that the next one need not read."""
         self.given: Entries | None = None
         """If set, folders of installed packages count only if they are among these."""
+        self.announce: Callable[[list[Piece]], object] | None = None
+        self._unannounced: dict[bytes, list[bytes]] = {}
+        """The keys of each large file that were read since chunks were last stored."""
 
     def visit_folder(self, parent: int | None, name: bytes, prefix: bytes) -> None:
         if self._has_command_ended:  # no process is left that could put a link here
@@ -381,23 +389,29 @@ class _Walk:
             self.to_remove.append(path)
         with self.unlock(folder, name, status, stat.S_IRUSR):
             descriptor = os.open(name, READ_FLAGS, dir_fd=folder)
+        keys = []
         try:
-            recipe = b"".join(
-                starmap(self._add_chunk, chunking.hash_file(descriptor, status.st_size))
-            )
+            for key, chunk in chunking.hash_file(descriptor, status.st_size):
+                keys.append(key)
+                if status.st_size >= _ANNOUNCED_BYTES_MIN:
+                    self._unannounced.setdefault(path, []).append(key)
+                self._add_chunk(key, chunk)
         finally:
             os.close(descriptor)
+        recipe = b"".join(keys)
         modified_ns = min(max(0, status.st_mtime_ns), (1 << 63) - 1)
         self.entries[path] = Entry(path, Kind.FILE, recipe, status.st_mode & 0o777, modified_ns)
         self.stamps[path] = make_stamp(status)
         if time.time_ns() > status.st_ctime_ns + _SETTLED_NS:
             self.settled[path] = self.stamps[path], self.entries[path]
 
-    def _add_chunk(self, key: bytes, chunk: bytes) -> bytes:
+    def _add_chunk(self, key: bytes, chunk: bytes) -> None:
         self.unstored_chunks[key] = chunk
         self._unstored_bytes += len(chunk)
         if self._unstored_bytes > 4 * BATCH_BYTES:
             self._store.put(self.unstored_chunks)
             self.unstored_chunks = {}
             self._unstored_bytes = 0
-        return key
+            if self.announce is not None and self._unannounced:
+                self.announce([Piece(x, b"".join(y)) for x, y in self._unannounced.items()])
+            self._unannounced = {}

@@ -14,12 +14,15 @@ from econode.exec.run.purchase import Purchase
 from econode.folders.baseline import load_baseline, note_delivered
 from econode.folders.delivery import Delivery
 from econode.folders.judging import Run
+from econode.folders.staging import Staging
 from econode.problem import Problem
 
 INTERRUPTED_EXIT_CODE = 128 + signal.SIGINT
 
 
-def deliver(job: OpenJob, packer: Packer, purchase: Purchase, ending: Ending) -> int:
+def deliver(
+    job: OpenJob, packer: Packer, purchase: Purchase, ending: Ending, staging: Staging
+) -> int:
     """Returns the exit code. Raises Problem."""
     display = job.display
     shipment, command, outcome = purchase.parcel.shipment, purchase.command, ending.outcome
@@ -29,7 +32,7 @@ def deliver(job: OpenJob, packer: Packer, purchase: Purchase, ending: Ending) ->
         if purchase.order.idle_s:  # its steps have moved the baseline
             baseline = load_baseline(history, job.short_id)
         run = Run(job.short_id, command.seller.peer, command.seller.is_trusted(), baseline)
-        report = command.fetch(outcome, Delivery(shipment.project, run), display)
+        report = command.fetch(outcome, Delivery(shipment.project, run, staging), display)
     note_delivered(history, job.short_id)
     state = "stopped" if outcome.exit_code is None else f"exit code {outcome.exit_code}"
     with suppress(Problem):  # the node has just stopped

@@ -15,6 +15,7 @@ import msgspec
 
 from econode.exec.display import shorten
 from econode.exec.job import OpenJob
+from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.exec.run.standard_input import forward_input
@@ -37,7 +38,7 @@ class Ending(msgspec.Struct, frozen=True):
     problem: Problem | None
 
 
-def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
+def attend(job: OpenJob, purchase: Purchase, early: EarlyDownload) -> Ending | None:
     """None if the user has interrupted the command, and no outcome has come. Raises Problem."""
     display = job.display
     command, order = purchase.command, purchase.order
@@ -60,7 +61,9 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
         start_thread(forwarder.forward_input)
     previous_handler = signal.signal(signal.SIGINT, forwarder.on_interrupt)
     try:
-        follow = partial(command.follow, write, partial(display.show_phase, command.seller.name))
+        on_phase = partial(display.show_phase, command.seller.name)
+        on_pieces = None if order.idle_s else early.add_pieces  # steps move a workspace's baseline
+        follow = partial(command.follow, write, on_phase, on_pieces=on_pieces)
         if order.has_terminal or order.idle_s:  # these may make results without any logged output
             note_begun()
         if order.idle_s:  # only now is its seller final, and knows of it
@@ -85,6 +88,7 @@ def attend(job: OpenJob, purchase: Purchase) -> Ending | None:
     assert outcome is not None
     display.note_state(outcome.exit_code)
     note_begun()
+    early.finish()
     return Ending(outcome, bytes(tail), bool(forwarder.interrupts), forwarder.problem)
 
 

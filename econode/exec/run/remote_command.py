@@ -2,7 +2,7 @@
 
 import secrets
 import signal
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, wait
 from dataclasses import replace
 from functools import partial
@@ -23,6 +23,7 @@ from econode.formats.commands.messages import (
     Leftovers,
     Order,
     Outcome,
+    Piece,
     Poll,
     Progress,
 )
@@ -114,13 +115,15 @@ class RemoteCommand:
             raise problem
         self.seller.on_unreachable(unreachable_s)
 
-    def poll(self, offset: int | None, phase: str | None = None) -> Progress:
+    def poll(
+        self, offset: int | None, phase: str | None = None, known_pieces: int | None = None
+    ) -> Progress:
         """Ask for the log, once the seller has the command and its payment."""
-        will_fetch = self._will_fetch and phase is not None
+        poll = Poll(self.run, offset, phase, self._will_fetch and phase is not None, known_pieces)
         empty_polls = 0
         while True:
             is_purchase_pending = self._purchase is not None and not self._purchase.done()
-            progress = self.polled_seller.ask(Poll(self.run, offset, phase, will_fetch), Progress)
+            progress = self.polled_seller.ask(poll, Progress)
             if progress.is_known and not progress.is_withheld:
                 return progress
             if not is_purchase_pending:
@@ -139,15 +142,22 @@ class RemoteCommand:
         on_phase: Callable[[Progress], None],
         *,
         waits: bool = True,
+        on_pieces: Callable[[Sequence[Piece]], None] | None = None,
     ) -> Outcome | None:
         """Pass the whole output to `write`, and return the outcome.
 
         If `waits` is false, stop at the log's current end; None then means that it still runs.
+        `on_pieces` learns which chunks of the results can be fetched before the outcome comes.
         """
-        offset = 0
+        offset = known_pieces = 0
         phase = ""
         while True:
-            progress = self.poll(offset, phase if waits else None)
+            progress = self.poll(
+                offset, phase if waits else None, known_pieces if on_pieces else None
+            )
+            if on_pieces and progress.pieces:
+                known_pieces += len(progress.pieces)
+                on_pieces(progress.pieces)
             offset += len(progress.log)
             for stream, data in messages.split_log(progress.log):
                 write(stream, data)

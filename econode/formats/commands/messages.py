@@ -58,6 +58,7 @@ BATCH_BYTES = 1 << 20
 ENCLOSED_BYTES_MAX = 128 << 10
 """The content that goes unasked with an offer or an outcome. A home line carries it in about the
 time of the round trip that this saves."""
+PIECES_AT_ONCE = 64
 MESSAGE_BYTES_MAX = 4 << 20
 DEPOT_PREFIX = b"depot:"
 """Marks a request that the buyer's own node answers, instead of passing it on to a seller."""
@@ -308,12 +309,24 @@ class Get(msgspec.Struct, frozen=True, tag="get"):
 
 class Poll(msgspec.Struct, frozen=True, tag="poll"):
     """Asks for a run's log from `offset` on, or for its end if that is None. If the buyer gives the
-    `phase` that it knows, the response waits some seconds for news."""
+    `phase` that it knows, the response waits some seconds for news. If it gives the number of its
+    `known_pieces`, further ones are news too."""
 
     run: RunId
     offset: _Count | None
     phase: _Text | None = None
     wants_chunks: bool = False
+    known_pieces: _Count | None = None
+
+
+class Piece(msgspec.Struct, frozen=True, array_like=True):
+    """The next `keys` of a changed file, whose chunks can be fetched before the outcome is known.
+
+    It is only a hint: the outcome's manifest decides what the file holds.
+    """
+
+    path: Annotated[bytes, msgspec.Meta(max_length=4_096)]
+    keys: bytes
 
 
 class PhaseKind(StrEnum):
@@ -339,6 +352,8 @@ class Progress(msgspec.Struct, frozen=True, tag="progress"):
     """For a poll that `wants_chunks`: those of the outcome's changes, if they are small."""
     phase_kind: _Text = ""
     """A `PhaseKind`, or empty."""
+    pieces: Annotated[tuple[Piece, ...], msgspec.Meta(max_length=PIECES_AT_ONCE)] = ()
+    """Those after the poll's `known_pieces`, while the seller stores an ended command's changes."""
 
     @property
     def is_waiting(self) -> bool:

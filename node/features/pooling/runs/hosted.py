@@ -21,6 +21,7 @@ from econode.formats.commands.messages import (
     Input,
     Outcome,
     PhaseKind,
+    Piece,
     split_log,
 )
 from econode.formats.commands.states import NEXT_STATES, RunState
@@ -85,6 +86,8 @@ class HostedRun:
         self.container: Container | None = None
         self.is_interrupted = False
         self.collecting = trio.Lock()
+        self.pieces: list[Piece] = []
+        """What is stored of its final changes, while the rest is still being collected."""
         self.news = trio.Event()
         self.phase = ""
         self.phase_kind = ""
@@ -200,6 +203,10 @@ class HostedRun:
     def warn(self, text: str) -> None:
         """Add a line to the command's standard error. The buyer may never see a short phase."""
         self.append_log(STDERR, f"econode: {text}\n".encode(errors="replace"))
+
+    def add_pieces(self, pieces: list[Piece]) -> None:
+        self.pieces += pieces
+        self.notify_change()
 
     def notify_change(self) -> None:
         self.news.set()

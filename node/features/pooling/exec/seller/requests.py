@@ -13,6 +13,7 @@ from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import CHUNK_BYTES_MAX, count_bytes, split_keys
 from econode.formats.commands.messages import (
     BATCH_BYTES,
+    PIECES_AT_ONCE,
     Chunks,
     Collect,
     Collected,
@@ -25,6 +26,7 @@ from econode.formats.commands.messages import (
     Interrupt,
     Leftovers,
     Offer,
+    Piece,
     Poll,
     Probe,
     Progress,
@@ -301,7 +303,9 @@ class CommandServer:
         offset = command.record.tail_offset if poll.offset is None else poll.offset
         with trio.move_on_after(_LONG_POLL_SECONDS):
             while (
-                offset >= command.log_bytes and poll.phase is not None and not command.state.is_over
+                offset >= command.log_bytes
+                and poll.phase is not None
+                and not (command.state.is_over or _list_new_pieces(command, poll))
             ):
                 if self._sales.explain_wait(command) != poll.phase:
                     # Most phases pass at once, and each response costs a round trip.
@@ -329,6 +333,7 @@ class CommandServer:
             chunks=chunks,
             revision=REVISION,
             phase_kind=command.phase_kind if phase == command.phase else "",
+            pieces=_list_new_pieces(command, poll),
         )
 
     async def _handle_input(self, space: Space, command: HostedRun, request: Input) -> Done:
@@ -342,6 +347,12 @@ class CommandServer:
         if request.is_last:
             await command.close_input()
         return Done()
+
+
+def _list_new_pieces(command: HostedRun, poll: Poll) -> tuple[Piece, ...]:
+    if poll.known_pieces is None:
+        return ()
+    return tuple(command.pieces[poll.known_pieces : poll.known_pieces + PIECES_AT_ONCE])
 
 
 def _answer_unknown(request: Request) -> Response:

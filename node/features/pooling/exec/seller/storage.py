@@ -493,13 +493,14 @@ class CommandStorage:
             is_over = record.outcome is not None
             base = await _to_thread(space.read_entries, record.manifests, record.inherited)
             free_bytes = await self.clear_for_outputs(space) + checkout.size
+            announce = partial(trio.from_thread.run_sync, command.add_pieces) if is_over else None
+            collect = partial(checkout.collect, base, record.mounted, free_bytes, is_over)
             try:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
                     command.container.set_frozen(True)
-                changes = await _to_thread(
-                    checkout.collect, base, record.mounted, free_bytes, is_over, record.is_workspace
-                )
+                changes = await _to_thread(collect, record.is_workspace, announce)
             finally:
+                command.pieces = []
                 if command.container is not None:
                     command.container.set_frozen(command.state is RunState.FROZEN)
             if is_over:
