@@ -26,6 +26,7 @@ from econode.formats.commands.messages import (
     LEFTOVER_NAMES_MAX,
     STDERR,
     Leftovers,
+    Piece,
 )
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
@@ -493,7 +494,7 @@ class CommandStorage:
             is_over = record.outcome is not None
             base = await _to_thread(space.read_entries, record.manifests, record.inherited)
             free_bytes = await self.clear_for_outputs(space) + checkout.size
-            announce = partial(trio.from_thread.run_sync, command.add_pieces) if is_over else None
+            announce = partial(_announce_from_thread, command) if is_over else None
             collect = partial(checkout.collect, base, record.mounted, free_bytes, is_over)
             try:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
@@ -525,3 +526,7 @@ class CommandStorage:
         space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
         await space.trim_idle_checkouts()
+
+
+def _announce_from_thread(command: HostedRun, pieces: list[Piece]) -> None:
+    trio.from_thread.run_sync(command.add_pieces, pieces)
