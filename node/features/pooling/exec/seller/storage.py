@@ -26,6 +26,7 @@ from econode.formats.commands.messages import (
     LEFTOVER_NAMES_MAX,
     STDERR,
     Leftovers,
+    Piece,
 )
 from econode.formats.commands.queue_messages import WAITING_MAX
 from econode.formats.commands.states import RunState
@@ -493,13 +494,14 @@ class CommandStorage:
             is_over = record.outcome is not None
             base = await _to_thread(space.read_entries, record.manifests, record.inherited)
             free_bytes = await self.clear_for_outputs(space) + checkout.size
+            announce = partial(_announce_from_thread, command) if is_over else None
+            collect = partial(checkout.collect, base, record.mounted, free_bytes, is_over)
             try:
                 if command.container is not None:  # its cores stay reserved, so the bill runs on
                     command.container.set_frozen(True)
-                changes = await _to_thread(
-                    checkout.collect, base, record.mounted, free_bytes, is_over, record.is_workspace
-                )
+                changes = await _to_thread(collect, record.is_workspace, announce)
             finally:
+                command.pieces = []
                 if command.container is not None:
                     command.container.set_frozen(command.state is RunState.FROZEN)
             if is_over:
@@ -524,3 +526,7 @@ class CommandStorage:
         space.idle_checkouts.append((record.path, command.checkout))
         command.checkout = None
         await space.trim_idle_checkouts()
+
+
+def _announce_from_thread(command: HostedRun, pieces: list[Piece]) -> None:
+    trio.from_thread.run_sync(command.add_pieces, pieces)
