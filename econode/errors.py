@@ -57,7 +57,8 @@ class NoAnswer(Error):
     Args:
         detail: A description of what went wrong.
         where: The URL or the actor that did not respond.
-        key: The request's idempotency key, or None if the request changes nothing.
+        key: The request's idempotency key. None if the request changes nothing, or has opened the
+            tasks of several `run`s without a key: `econode task list` then shows what it did.
         is_late: True for a timeout, False for a lost connection. Default: False.
     """
 

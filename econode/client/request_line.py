@@ -12,6 +12,7 @@ import json
 import struct
 import threading
 import time
+from collections import OrderedDict
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from functools import lru_cache
@@ -28,6 +29,10 @@ SUBPROTOCOL = "econode-requests"
 FRAME = struct.Struct(">cQI")
 """A frame's header: its kind, the number of its request, and the size of its body."""
 REQUEST, CANCEL, PART, END = b"r", b"c", b"p", b"e"
+CALLS_MAX, OTHERS_MAX = 512, 64
+"""The most calls, and the most other requests, that a line has under way."""
+_UNACKNOWLEDGED_MS_MAX = 30_000
+"""A connection to another machine may have died unnoticed, as while this one slept."""
 
 Frame = tuple[bytes, int, bytes]
 Response = tuple[int, bytes, dict[str, str]]
@@ -89,8 +94,17 @@ def decode_response(data: bytes) -> Response:
 
 
 @dataclass(slots=True)
+class _Lane:
+    """The requests of one kind. The node refuses too many at once, so further ones wait here."""
+
+    free: int
+    held: OrderedDict[int, bytes] = field(default_factory=OrderedDict)
+
+
+@dataclass(slots=True)
 class _Asked:
     waker: Waker
+    lane: _Lane
     parts: list[bytes] = field(default_factory=list)
     is_answered: bool = False
 
@@ -109,38 +123,66 @@ class RequestLine:
         self._lock = threading.Lock()
         self._socket: SharedSocket | None = None
         self._asked: dict[int, _Asked] = {}
+        self._lanes = {True: _Lane(CALLS_MAX), False: _Lane(OTHERS_MAX)}
         self._unsent: list[bytes] = []
         self._numbers = count()
         self._has_begun = self._has_answered = self._is_closing = False
         self.has_failed = False
         self.ended_s: float | None = None
 
-    async def ask(self, request: bytes, timeout_s: float, is_async: bool) -> Response | None:
-        """The response; None if the line cannot send the request. Raises ConnectionError or
-        TimeoutError."""
-        asked = _Asked(make_waker(is_async))
+    async def ask(
+        self, request: bytes, timeout_s: float, *, is_call: bool, is_async: bool
+    ) -> Response | None:
+        """The response; None if the line cannot send the request. Raises ConnectionError, or
+        TimeoutError if no part of the response comes for `timeout_s`."""
+        asked = _Asked(make_waker(is_async), self._lanes[is_call])
         with self._lock:
             if self.ended_s is not None or not self._begin():
                 return None
             self._asked[number := next(self._numbers)] = asked
-            self._unsent.append(encode_frame(REQUEST, number, request))
+            asked.lane.held[number] = encode_frame(REQUEST, number, request)
+            self._release(asked.lane)
             is_alone, is_first = len(self._asked) == 1, len(self._unsent) == 1
         try:
             if is_alone or not is_async:
                 self._flush()
             elif is_first:  # the tasks that are ready beside this one share its message
                 asked.waker.when_idle(self._flush)
-            await asked.waker.wait(timeout_s)
+            await self._wait(number, asked, timeout_s, is_async)
         finally:
             if not asked.is_answered:
                 self._cancel(number)
         if asked.is_answered:
             return decode_response(b"".join(asked.parts))
         if self.ended_s is None:
+            if not self._asked:  # the connection may be dead
+                self.close()
             raise TimeoutError
         if self._socket is None:
             return None
         raise ConnectionError("the connection was closed")
+
+    async def _wait(self, number: int, asked: _Asked, timeout_s: float, is_async: bool) -> None:
+        parts = 0
+        while True:
+            was_held = number in asked.lane.held
+            await asked.waker.wait(timeout_s)
+            with self._lock:
+                if number not in self._asked or not (was_held or len(asked.parts) > parts):
+                    return
+                parts, asked.waker = len(asked.parts), make_waker(is_async)
+
+    def _release(self, lane: _Lane) -> None:
+        while lane.free and lane.held:
+            lane.free -= 1
+            self._unsent.append(lane.held.popitem(last=False)[1])
+
+    def _end(self, number: int) -> _Asked:
+        asked = self._asked.pop(number)
+        if asked.lane.held.pop(number, None) is None:
+            asked.lane.free += 1
+            self._release(asked.lane)
+        return asked
 
     def close(self) -> None:
         self._is_closing = True
@@ -158,8 +200,10 @@ class RequestLine:
 
     def _cancel(self, number: int) -> None:
         with self._lock:
-            if self._asked.pop(number, None):
-                self._unsent.append(encode_frame(CANCEL, number))
+            if asked := self._asked.get(number):
+                if number not in asked.lane.held:
+                    self._unsent.append(encode_frame(CANCEL, number))
+                self._end(number)
         self._flush()
 
     def _flush(self) -> None:
@@ -174,6 +218,7 @@ class RequestLine:
                 self.has_failed = True
                 return
             self._socket = SharedSocket(connection, _start_thread)
+            self._socket.limit_silence(_UNACKNOWLEDGED_MS_MAX)
             if not self._is_closing:
                 self._flush()
                 self._read(self._socket)
@@ -200,8 +245,9 @@ class RequestLine:
                         asked.parts.append(body)
                         if kind == END:
                             asked.is_answered = True
-                            answered.append(self._asked.pop(number).waker)
+                            answered.append(self._end(number).waker)
             wake_all(answered)
+            self._flush()
 
 
 def _start_thread(work: Callable[[], None]) -> None:

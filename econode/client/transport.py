@@ -205,7 +205,12 @@ class _Lines:
         if message is None or (line := self._find(key)) is None:
             return None
         try:
-            response = await line.ask(message, request.answer_s or ANSWER_S_MAX, is_async)
+            response = await line.ask(
+                message,
+                request.answer_s or ANSWER_S_MAX,
+                is_call=rest.startswith("run/"),
+                is_async=is_async,
+            )
         except TimeoutError:
             raise tell_late(request) from None
         except ConnectionError as error:

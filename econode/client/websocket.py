@@ -4,6 +4,7 @@ import os
 import selectors
 import socket
 import ssl
+import sys
 import threading
 from base64 import b64encode
 from collections import deque
@@ -121,6 +122,11 @@ class SharedSocket:
     def read(self) -> Iterator[bytearray]:
         """Yield the bytes of the node's messages as they come, until the connection ends."""
         return split_payloads(self._receive())
+
+    def limit_silence(self, milliseconds: int) -> None:
+        """Have Linux end the connection if another machine acknowledges nothing for so long."""
+        if sys.platform == "linux" and not self._is_local:
+            self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, milliseconds)
 
     def hang_up(self) -> None:
         """End the connection, and with it `read`."""

@@ -212,7 +212,8 @@ class Follower:
             (task,) = self.tasks
             with shared.subscribe(task, starts[""]) as inbox:
                 while task in self.tasks and len(starts) == 1:
-                    with caller.awaiting():
+                    with caller.awaiting() as wait:
+                        inbox.on_progress = wait.note_progress
                         event = await inbox.take(_HEARTBEAT_S, caller.is_async)
                     if event is not None:  # its successor may have events in the same entry
                         starts[""] = event["position"] - 1

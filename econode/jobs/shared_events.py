@@ -6,10 +6,12 @@ A position is an index into the committee's log.
 
 import json
 import threading
+import time
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator
 from contextlib import aclosing, contextmanager
 from copy import copy
+from itertools import chain
 from typing import Any
 
 from econode.client.caller import Caller
@@ -18,6 +20,7 @@ from econode.client.wakers import Waker, make_waker, wake_all
 
 RECENT_MAX = 4_096
 """So many events are kept, since a task's first ones may come before the response that names it."""
+_PROGRESS_S = 0.25
 
 
 class Inbox:
@@ -26,6 +29,8 @@ class Inbox:
     def __init__(self, lock: threading.Lock, after: int) -> None:
         self._lock = lock
         self.after = after
+        self.on_progress: Callable[[], None] = lambda: None
+        """Is told now and then that the log goes on, also if only other tasks have events."""
         self.events: deque[Any] = deque()
         self.error: Exception | None = None
         self.waker: Waker | None = None
@@ -54,6 +59,7 @@ class _Stream:
         self.complete_after = after
         """`recent` has all events that were read after this position."""
         self.takes_newcomers = True
+        self._told_s = 0.0
 
     async def read(self, caller: Caller, is_wanted: Callable[[], bool]) -> None:
         try:
@@ -61,7 +67,7 @@ class _Stream:
         except Exception as error:  # a wait that nobody ends would hang its program
             with self._lock:
                 self.takes_newcomers = False
-                inboxes = [inbox for each in self.inboxes.values() for inbox in each]
+                inboxes = list(chain(*self.inboxes.values()))
                 for inbox in inboxes:
                     inbox.error = error
                 wakers = _pop_wakers(inboxes)
@@ -69,7 +75,7 @@ class _Stream:
 
     async def _read(self, caller: Caller, is_wanted: Callable[[], bool]) -> None:
         start, last_id = self.complete_after + 1, None
-        while self.inboxes:
+        while self.takes_newcomers or self.inboxes:
             params = {"topic": "tasks", "from": None if last_id else start}
             events = caller.read_stream(
                 "/v1/events", params, last_id, queues=False, heartbeats=True
@@ -91,6 +97,10 @@ class _Stream:
         self.recent.append(event)
         if len(self.recent) > RECENT_MAX:
             self.complete_after = self.recent.popleft()["position"]
+        if (now_s := time.monotonic()) > self._told_s + _PROGRESS_S:
+            self._told_s = now_s
+            for inbox in chain(*self.inboxes.values()):
+                inbox.on_progress()
         inboxes = [x for x in self.inboxes.get(event["id"], ()) if event["position"] > x.after]
         for inbox in inboxes:
             inbox.events.append(event)
@@ -130,6 +140,8 @@ class SharedEvents:
         with self._lock:
             stream = self._stream
             if stream is None or not stream.takes_newcomers or after < stream.complete_after:
+                if stream is not None:
+                    stream.takes_newcomers = False
                 stream = _Stream(self._lock, after)
                 stream.inboxes[task].append(inbox)
                 reading = stream.read(self._caller.in_background(), lambda: bool(self._expected))

@@ -7,6 +7,7 @@ which a background thread then opens together.
 
 import threading
 from collections.abc import Callable, Hashable, Sequence
+from contextlib import suppress
 from contextvars import copy_context
 from copy import copy
 from dataclasses import dataclass
@@ -14,7 +15,7 @@ from dataclasses import dataclass
 from econode.client.caller import Caller
 from econode.client.transport import finish
 from econode.client.wakers import Waker, make_waker, wake_all
-from econode.errors import NoAnswer, Refused
+from econode.errors import Error, NoAnswer, Refused
 from econode.jobs.driver import submit_all
 from econode.jobs.feeder import TASKS_PER_REQUEST, Feeder, Parcel, is_unanswered
 from econode.jobs.scheduler import Capacity
@@ -33,6 +34,7 @@ class _Order:
     waker: Waker
     outcome: Opened | Exception | None = None
     """None if the task must be opened alone."""
+    is_cancelled: bool = False
 
 
 class SharedOpening:
@@ -48,38 +50,43 @@ class SharedOpening:
         """Open one task. If it cannot be opened now beside the others, it tries alone, so that each
         `run` gets its own refusal, and waits for credits by itself."""
         order = _Order(data, make_waker(self._caller.is_async))
+        feeder = make_feeder(self._caller, [data])
         with self._lock:
             if (queue := self._queues.get(kind)) is None:
                 self._queues[kind] = []
             else:
                 queue.append(order)
         if queue is None:
-            return await self._open_first(kind, make_feeder(self._caller, [data]), make_feeder)
+            return await self._open_first(kind, feeder, make_feeder)
         try:
             await order.waker.wait(threading.TIMEOUT_MAX)
         except BaseException:
-            with self._lock:
-                if order in queue:
-                    queue.remove(order)
+            order.is_cancelled = True
             raise
         if isinstance(order.outcome, Exception):
             raise copy(order.outcome)
-        return order.outcome or await _open_alone(make_feeder(self._caller, [data]))
+        return order.outcome or await _open_alone(feeder)
 
     async def _open_first(
         self, kind: Hashable, feeder: Feeder[bytes], make_feeder: MakeFeeder
     ) -> Opened:
+        orders: list[_Order] = []
         try:
             parcels = await feeder.advance(Capacity(1))
-        finally:  # the queue must not wait while this task waits for credits
-            if orders := self._take(kind):
+            if orders := self._take(kind):  # they must not wait while this one waits for credits
                 work = finish, self._open_queue(kind, orders, make_feeder)
                 threading.Thread(target=copy_context().run, args=work, daemon=True).start()
+        except BaseException:  # the others probably share the cause, such as a cancellation
+            with self._lock:
+                orders += self._queues.pop(kind, ())
+            wake_all(order.waker for order in orders)
+            raise
         return _read_opened(parcels[0]) if parcels else await _open_alone(feeder)
 
     def _take(self, kind: Hashable) -> list[_Order]:
         with self._lock:
             queue = self._queues[kind]
+            queue[:] = (order for order in queue if not order.is_cancelled)
             orders, queue[:] = queue[:TASKS_PER_REQUEST], queue[TASKS_PER_REQUEST:]
             if not orders:
                 del self._queues[kind]
@@ -99,7 +106,11 @@ class SharedOpening:
                 if not _is_refusal(error):
                     for order in orders:
                         order.outcome = _withhold_key(error)
+            unwanted = [order.outcome for order in orders if order.is_cancelled]
             wake_all(order.waker for order in orders)
+            for task, _ in (each for each in unwanted if isinstance(each, tuple)):
+                with suppress(Error):  # it has ended, or the node has stopped
+                    await caller.send("POST", f"/v1/tasks/{task}/cancel")
             orders = self._take(kind)
 
 

@@ -392,7 +392,7 @@ class Offers:
             return
         if not loan.is_late:
             logger.info(
-                "capability %s gets no new work until its program answers again",
+                "capability %s gets no new tasks until its program answers again",
                 loan.spec.name,
                 extra=about("loan_late", capability=loan.spec.id),
             )

@@ -20,6 +20,7 @@ from node.place import Place
 from node.problem import Problem
 from protocols.economy.operations.operation import AnyBody
 
+_ANSWER_WAIT_SECONDS = 30.0
 PAUSE_SECONDS = 0.1
 """The pause between two attempts to sign while too many operations are pending."""
 
@@ -105,12 +106,28 @@ async def reserving(place: Place, parts: list[Part]) -> AsyncIterator[Keep]:
         with suppress(Problem):  # a signed operation must be sent even if this fails
             await book.flush()
 
+    if parts and parts[0].kind == "answer":
+        await _wait_for_fee(book, grant, amount)
     book.reserve(grant, amount)
     try:
         yield hold
     finally:
         if not is_held:
             book.release(grant, amount)
+
+
+async def _wait_for_fee(book: GrantBook, grant: Grant, fee: int) -> None:
+    """Let answers take turns at the last credits of a token's limit.
+
+    Each holds its fee only until it is ordered, and a result without an answer is paid in full.
+    """
+    with trio.move_on_after(_ANSWER_WAIT_SECONDS):
+        while grant.limit is not None and grant.spent + grant.reserved + fee > grant.limit:
+            holds = (hold for each in book.holds.values() for hold in each)
+            lasting = sum(x.most for x in holds if x.grant == grant.id and x.kind != "answer")
+            if grant.spent + lasting + fee > grant.limit:
+                return
+            await trio.sleep(PAUSE_SECONDS)
 
 
 async def _record_no_holds(_: Ordered) -> None:

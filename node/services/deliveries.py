@@ -40,6 +40,8 @@ the attempts.
 QUEUED_REQUESTS_MAX = 32
 """The most requests for receipts that a member queues for one seller."""
 _OUTPUTS_MAX = 4_096
+_INLINE_BYTES_MAX = 4_096
+"""Searching a smaller output takes less time than handing it to a thread."""
 
 
 def list_output_files(output: bytes) -> set[FileRef]:
@@ -74,6 +76,8 @@ class Deliveries:
 
     async def _read(self, output: bytes) -> set[FileRef]:
         data = await self._place.node.blobs.store.get(output)
+        if len(data) <= _INLINE_BYTES_MAX:
+            return list_output_files(data)
         return await trio.to_thread.run_sync(list_output_files, data)
 
     # --- as a member --------------------------------------------------------------------------

@@ -81,7 +81,7 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
             await save(ordered)
 
     with await_committee():
-        if earlier := await _recall_earlier_attempt(place):
+        if earlier := await recall_earlier_attempt(place):
             return earlier
         return await purse.submit(place, body, save_all if savers else None)
 
@@ -89,12 +89,13 @@ async def submit(place: Place, body: AnyBody, keep: purse.Keep | None = None) ->
 async def pay(place: Place, transfer: Transfer) -> Ordered:
     """`submit` for a transfer, which shares one operation with other waiting transfers."""
     with await_committee():
-        if earlier := await _recall_earlier_attempt(place):
+        if earlier := await recall_earlier_attempt(place):
             return earlier
         return await place.payer.pay(transfer, _find_saver(place))
 
 
-async def _recall_earlier_attempt(place: Place) -> Ordered | None:
+async def recall_earlier_attempt(place: Place) -> Ordered | None:
+    """The executed operation of an earlier attempt at the running request; it is given once."""
     api_request = ASKED.get()
     if (
         api_request is None

@@ -52,6 +52,16 @@ async def order(
     return await finish(place, ordered, must_flush=not is_flushed_later)
 
 
+async def finish_earlier_attempt(place: Place) -> bool:
+    """Whether an earlier attempt at the running request has had its operation executed, so that the
+    request's checks no longer apply. Raises Problem if that operation was rejected."""
+    with await_committee():
+        earlier = await once.recall_earlier_attempt(place)
+    if earlier is not None:
+        await finish(place, earlier)
+    return earlier is not None
+
+
 async def order_transfer(place: Place, transfer: Transfer) -> Ordered:
     """Like `order` for a transfer, which shares one operation with other waiting transfers.
 

@@ -75,6 +75,7 @@ async def test_a_slow_program_stays_offered_and_gets_no_work(offers, port, item,
     changes = offers.changes
     await trio.sleep(LATE_SECONDS_MAX)
     assert (list_names(offers), offers.list_away()) == (["lent"], {loan.spec.id})
+    assert not offers.list_unable()  # so a call waits for it
     assert offers.lend(item, 1) is loan
     assert (offers.list_away(), offers.changes) == (set(), changes)
 

@@ -365,8 +365,8 @@ class FakeNode(FakeViews):
     async def sum_hires(self, prefix: str) -> None:
         return None
 
-    async def explain_award(self, prefix: str) -> tuple[str, str]:
-        return "it has won the auction", ""
+    async def explain_result(self, prefix: str) -> tuple[bytes, str, str]:
+        return await self.result(prefix), "it has won the auction", ""
 
     async def rate_task(self, prefix: str, is_right: bool) -> Rated:
         task = await self.task(prefix)

@@ -102,10 +102,30 @@ def test_a_slow_a_large_and_a_cancelled_call_hold_up_no_other(lab, node, backend
     assert results == {data: data for data in inputs}
 
 
+def test_more_calls_than_the_node_takes_at_once_wait_in_the_client(lab, monkeypatch):
+    monkeypatch.setattr("econode.client.request_line.CALLS_MAX", 8)
+    inputs = [b"wait" + data for data in make_inputs(30)]
+
+    async def main():
+        async with lab.connect() as client:
+            calls = [asyncio.create_task(client.call("echo", data)) for data in inputs]
+            await asyncio.to_thread(wait_until, lambda: all(map(RUNS.get, inputs[:8])), "8 calls")
+            calls.pop(20).cancel()
+            calls.pop(0).cancel()
+            await asyncio.to_thread(wait_until, lambda: RUNS[inputs[8]], "the next call")
+            assert not any(map(RUNS.get, inputs[9:]))
+            GATE.set()
+            return await asyncio.gather(*calls)
+
+    GATE.clear()
+    assert asyncio.run(main()) == inputs[1:20] + inputs[21:]
+    assert not RUNS[inputs[20]]
+
+
 def test_calls_at_once_are_each_paid_and_counted_against_their_token(lab, node):
     secret = lab.type("ann", "token", "new", "caller", "--may", "trade", "--spend", "50")["secret"]
     spent = node.tabs()["spent"]
-    url = node.ask("GET", "/health") and node._caller._address.url
+    url = node._caller._address.url
     with econode.connect(url=url, token=secret) as caller, ThreadPoolExecutor(64) as pool:
         calls = [pool.submit(caller.call, "echo", data) for data in make_inputs(64)]
         refusals = Counter(getattr(call.exception(), "type", "paid") for call in calls)
@@ -204,7 +224,6 @@ def test_a_killed_node_loses_no_credit_and_charges_nothing_twice(lab, node, vict
     # A node that is killed between a call's payment and its response cannot repeat that response.
     in_flight = 16 if victim == "ann" else 0
     assert count_calls(node) - paid_before <= len(calls) + in_flight
-    print("EXCESS", count_calls(node) - paid_before - len(calls))
     with lab.connect("bob") as seller:
         wait_until(lambda: count_calls(seller) == count_calls(node), "equal totals")
         assert all(each.ask("GET", "/v1/stake")["conserved"] for each in (node, seller))

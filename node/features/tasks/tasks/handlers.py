@@ -121,8 +121,9 @@ class TaskHandlers(Handlers):
             return answer(
                 await self._node.proofs.prove(task_service.get_id(), "result", task.id, item)
             )
-        response = give_bytes(await task_service.result(prefix.lower()))
-        response.headers.update(make_headers(*await task_service.explain_award(prefix.lower())))
+        output, why, warning = await task_service.explain_result(prefix.lower())
+        response = give_bytes(output)
+        response.headers.update(make_headers(why, warning))
         return response
 
     @handles(routes.LOGS)

@@ -17,6 +17,7 @@ from econode.text.quantities import format_count
 from identity.schema import U63_MAX
 from node.grants.costs import compute_task_cost_max
 from node.grants.purse import ASKER, Asker
+from node.grants.words import explain_limit
 from node.place import Place
 from node.problem import Problem
 from node.schemas.service import TaskBatch
@@ -196,7 +197,10 @@ def _fit_token_limit(
     if asker is None or asker.grant.limit is None:
         return specs
     book, grant = asker.book, asker.grant
-    left = asker.grant.limit - grant.spent - place.chain.state.parameters.operation_fee
+    fee = place.chain.state.parameters.operation_fee
+    # Without a fee to spare, the token could neither accept nor refuse a result.
+    answer_fee = fee if any(spec.terms.verification == "accepted" for spec in specs) else 0
+    left = asker.grant.limit - grant.spent - fee - answer_fee
     available = (
         left
         - grant.reserved
@@ -211,6 +215,8 @@ def _fit_token_limit(
             "running tasks have reserved the rest of the spending limit of API token"
             f" {grant.name!r}"
         )
+    if left < running_totals[0] <= left + answer_fee:
+        raise explain_limit(grant, running_totals[0] + fee + answer_fee)
     return specs[: max(1, sum(total <= available for total in running_totals))]
 
 

@@ -42,7 +42,7 @@ from node.problem import Problem, ambiguous
 from node.schemas import service
 from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
-from node.services.orders import order
+from node.services.orders import finish_earlier_attempt, order
 from node.services.ranking.book import RatingBook
 from protocols.economy.model import Task
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
@@ -114,10 +114,6 @@ class TaskService:
         if number is None:
             return task
         return await self._items.describe(row, task, number)
-
-    async def explain_award(self, prefix: str) -> tuple[str, str]:
-        """Why the task's seller has got it, and a warning if that seller is known to be bad."""
-        return await self._explain_award(await self._find_task(prefix))
 
     async def _explain_award(self, row: TaskRow) -> tuple[str, str]:
         if row.winner is None or (purchase := await self._ratings.find(row.task.hex())) is None:
@@ -233,7 +229,15 @@ class TaskService:
     async def result(self, prefix: str) -> bytes:
         """The output of a task, fetched from its holders if this node lacks it. Problems:
         not-found, ambiguous, no-result (not yet, or failed)."""
+        return await self._read_result(prefix, *await self._find_item(prefix))
+
+    async def explain_result(self, prefix: str) -> tuple[bytes, str, str]:
+        """`result`, why its seller has got the task, and a warning if that seller is known to be
+        bad."""
         row, number = await self._find_item(prefix)
+        return await self._read_result(prefix, row, number), *await self._explain_award(row)
+
+    async def _read_result(self, prefix: str, row: TaskRow, number: int | None) -> bytes:
         output = await self._get_output(row, number)
         if output is None:
             raise explain_no_result(await self.task(prefix))
@@ -294,6 +298,8 @@ class TaskService:
     async def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> service.Task:
         """Accept a delivered result at `paid_ppm` of its price, and return the task. `judged` is
         as for `note_answer`. Raises Problem."""
+        if await finish_earlier_attempt(self._place):
+            return await self.task(prefix)
         row, task = await self._find_own_task(prefix)
         if paid_ppm and row.items > 1 and row.output and task.executor in task.works:
             await self._items.check_delivery(row, task.works[task.executor].pack)
@@ -313,6 +319,8 @@ class TaskService:
 
     async def cancel_task(self, prefix: str) -> service.Task:
         """Cancel a task, and return it. Raises Problem."""
+        if await finish_earlier_attempt(self._place):
+            return await self.task(prefix)
         row, _ = await self._find_own_task(prefix)
         self._jobs.note_fee(self._place, row.task)
         self._follow_ups.note_cancelled(row.task)
