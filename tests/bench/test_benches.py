@@ -8,6 +8,7 @@ import pytest
 
 from devnet.bench.actors.calls import measure_actors
 from devnet.bench.cli import app
+from devnet.bench.hiring.measuring import measure_hiring
 from devnet.bench.ledger.committees import measure_committees
 from devnet.bench.ledger.consensus import (
     PHASES,
@@ -81,6 +82,14 @@ def test_limits(tmp_path):
     assert report.get("link_one_way") > 0
     assert report.machine.cpus >= 1
     assert list(tmp_path.iterdir()) == []
+
+
+@pytest.mark.full
+@pytest.mark.timeout(600)
+def test_hiring():
+    report = measure_hiring(["call", "run"], ["plain", "typed"], 0.2, 1, None, None, lambda _: None)
+    check_figures(report)
+    assert min(map(report.get, ("call rate", "run typed_lone", "call lone over a2a"))) > 0
 
 
 @pytest.mark.full
