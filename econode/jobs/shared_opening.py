@@ -60,7 +60,7 @@ class SharedOpening:
             return await self._open_first(kind, feeder, make_feeder)
         try:
             await order.waker.wait(threading.TIMEOUT_MAX)
-        except BaseException:
+        except BaseException:  # a cancellation, or Ctrl-C
             order.is_cancelled = True
             raise
         if isinstance(order.outcome, Exception):

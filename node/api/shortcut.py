@@ -46,7 +46,7 @@ class Shortcut:
                 **parameters, **({request_name: request} if request_name else {})
             )
             await response(scope, receive, send)
-        except Exception as error:
+        except Exception as error:  # as FastAPI does, so that every request gets a response
             await (await answer_error(request, error))(scope, receive, send)
 
     def _prepare(self, method: str, path: str, query: bytes) -> _Prepared | None:

@@ -59,7 +59,7 @@ def _serve_a2a(listener: socket.socket) -> None:
             await event_queue.enqueue_event(new_text_message(context.get_user_input()))
 
         async def cancel(self, context: Any, event_queue: Any) -> None:
-            raise NotImplementedError
+            """An echo has ended before anybody can cancel it."""
 
     card = _make_card(listener.getsockname()[1])
     routes = create_jsonrpc_routes(DefaultRequestHandler(Agent(), InMemoryTaskStore(), card), "/")

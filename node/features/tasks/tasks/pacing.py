@@ -23,6 +23,7 @@ from node.problem import Problem
 from node.schemas.service import TaskBatch
 from protocols.agents import meters
 from protocols.agents.keys import sum_key_fees
+from protocols.economy.checking import read_checking
 from protocols.economy.operations.operation import TaskSpec
 
 
@@ -199,7 +200,7 @@ def _fit_token_limit(
     book, grant = asker.book, asker.grant
     fee = place.chain.state.parameters.operation_fee
     # Without a fee to spare, the token could neither accept nor refuse a result.
-    answer_fee = fee if any(spec.terms.verification == "accepted" for spec in specs) else 0
+    answer_fee = fee if any(read_checking(spec.terms).is_unchecked for spec in specs) else 0
     left = asker.grant.limit - grant.spent - fee - answer_fee
     available = (
         left
