@@ -94,17 +94,26 @@ class Streams:
 
     def __init__(self, sim, name, on_frame, on_away):
         self.sim, self.name, self.on_frame, self.on_away = sim, name, on_frame, on_away
+        self.after_frames = lambda: None
         self.inbox, self._coming = trio.open_memory_channel(float("inf"))
 
     async def run(self):
-        async for at, epoch, peer, frame in self._coming:
-            await trio.sleep_until(at)
+        """Frames that are due at one moment arrive together, as in one read."""
+        coming = None
+        while True:
+            at, epoch, peer, frame = coming or await self._coming.receive()
+            if not coming or at > trio.current_time():
+                await trio.sleep_until(at)
             if epoch == self.sim.link_epoch:
                 try:
                     await self.on_frame(peer, frame)
                 except InvalidBytes:
                     assert self.sim.fault in ("overcount", "unsigned")
                     self.sim.break_links()
+            has_more = self._coming.statistics().current_buffer_used
+            coming = self._coming.receive_nowait() if has_more else None
+            if not coming or coming[0] > trio.current_time():
+                self.after_frames()
 
     def can_reach(self, peer):
         is_alive = self.sim.ends.get(self.name) is self
