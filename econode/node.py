@@ -795,6 +795,9 @@ class Node:
     ) -> Result:
         """Run one task on the network and wait for its result.
 
+        If an async `run` without a `key` is cancelled, as by a timeout, its task is cancelled too;
+        one that has finished is paid. A task goes on if its program ends first, as after Ctrl-C.
+
         Args:
             capability: The work to be done: a name such as `"word-count"`, `NAME@VERSION`, or a
                 capability's id.

@@ -8,6 +8,7 @@ with the help of `econode.jobs`.
 import hashlib
 import json
 import os
+import threading
 from collections import Counter
 from collections.abc import AsyncGenerator, Callable, Iterable, Mapping, Sequence
 from contextlib import aclosing, suppress
@@ -18,8 +19,9 @@ from pathlib import Path
 from typing import Any, Literal, TypedDict
 
 from econode.client.caller import Caller, name_hirer
+from econode.client.transport import finish
 from econode.client.wishing import wait_for_seller
-from econode.errors import Error, TaskFailed
+from econode.errors import Error, Refused, TaskFailed
 from econode.formats import failure_codes
 from econode.formats.json_values import encode_value
 from econode.jobs.acceptance import answer_delivered
@@ -219,7 +221,13 @@ class Runs:
         _, events = self._get_shared()
         with events.expecting():
             task, start = await self.submit(capability, data, terms, key, will_judge=bool(accept))
-            return await wait_behind(self._caller, task, accept, start, events)
+            try:
+                return await wait_behind(self._caller, task, accept, start, events)
+            except BaseException as error:  # raised again
+                if self._caller.is_async and key is None and not isinstance(error, Exception):
+                    giving_up = _give_up(self._caller.in_background(), task, events)
+                    threading.Thread(target=finish, args=[giving_up], daemon=True).start()
+                raise
 
     async def wait(self, task: str, accept: Accept | None) -> Result:
         return await wait(self._caller, task, accept, self._get_shared()[1])
@@ -249,6 +257,19 @@ class Runs:
         return self._shared.get(pid := os.getpid()) or self._shared.setdefault(
             pid, (SharedOpening(self._caller), SharedEvents(self._caller))
         )
+
+
+async def _give_up(caller: Caller, task: str, events: SharedEvents) -> None:
+    """End the task of a cancelled `run`, whose id nobody knows.
+
+    A finished one cannot be cancelled, and would be paid at its deadline. Until then it would block
+    one of the few places that its seller has, so it is accepted now.
+    """
+    with suppress(Error):  # the task has failed or ended, or the node has stopped
+        try:
+            await caller.send("POST", f"/v1/tasks/{task}/cancel")
+        except Refused:
+            await wait(caller, task, None, events)
 
 
 async def work_off(

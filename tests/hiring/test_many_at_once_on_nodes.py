@@ -158,23 +158,39 @@ def test_runs_of_many_threads_share_requests_and_a_stream_but_not_their_verdicts
     assert streams == ["/v1/events"]
 
 
-def test_cancelling_one_run_leaves_those_that_were_opened_with_it(lab, node):
+def test_a_cancelled_run_ends_only_its_own_task(lab, node):
     start, inputs = read_position(node), [b"wait%d" % number for number in range(4)]
 
     async def main():
         async with lab.connect() as client:
-            runs = [asyncio.create_task(client.run("echo", data)) for data in inputs]
+            runs = [asyncio.create_task(client.run("echo", data)) for data in inputs[:3]]
+            runs.append(asyncio.create_task(client.run("echo", inputs[3], key="kept")))
             await asyncio.to_thread(wait_until, lambda: all(map(RUNS.get, inputs)), "four runs")
-            first, *_, last = (x for facts in list_facts(node, start, "task_opened") for x in facts)
-            await client.cancel(last["task"])
-            runs[0].cancel()
+            runs.pop().cancel()
+            runs.pop().cancel()
+            assert await asyncio.to_thread(STOPPED.wait, 60)
             GATE.set()
-            return await asyncio.gather(*runs, client.wait(first["task"]), return_exceptions=True)
+            return await asyncio.gather(*runs, client.run("echo", inputs[3], key="kept"))
 
-    left, *others, cancelled, waited_for = asyncio.run(main())
-    assert isinstance(left, asyncio.CancelledError)
-    assert isinstance(cancelled, econode.TaskFailed)
-    assert [waited_for, *others] == inputs[:3]
+    assert asyncio.run(main()) == [*inputs[:2], inputs[3]]
+    outcomes = Counter(x["outcome"] for each in list_facts(node, start, "task_ended") for x in each)
+    assert outcomes == {"settled": 3, "cancelled": 1}
+
+
+def test_a_run_that_is_cancelled_after_its_delivery_frees_its_seller(lab, node):
+    start = read_position(node)
+
+    async def main():
+        async def give_up(_):
+            run.cancel()
+            await asyncio.Event().wait()
+
+        async with lab.connect() as client:
+            run = asyncio.create_task(client.run("echo", b"late", accept=give_up))
+            await asyncio.wait([run])
+            await asyncio.to_thread(wait_until, lambda: list_facts(node, start, "settled"), "pay")
+
+    asyncio.run(main())
 
 
 def test_runs_that_a_token_cannot_afford_together_wait_or_are_refused_one_by_one(lab, node):
