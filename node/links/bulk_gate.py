@@ -14,6 +14,8 @@ class BulkGate:
     def __init__(self) -> None:
         self._queued_bytes = 0
         self._senders: deque[trio.lowlevel.ParkingLot] = deque()
+        self._urgent = 0
+        """So many of the first senders are urgent. They too pass in the order of their arrival."""
 
     def note_queued(self, size: int) -> None:
         self._queued_bytes += size
@@ -32,7 +34,8 @@ class BulkGate:
         The caller must queue its frame before it awaits anything else.
         """
         sender = trio.lowlevel.ParkingLot()
-        self._senders.insert(0 if is_urgent else len(self._senders), sender)
+        self._senders.insert(self._urgent if is_urgent else len(self._senders), sender)
+        self._urgent += is_urgent
         try:
             while self._senders[0] is not sender or self._queued_bytes >= QUEUED_BYTES_MAX:
                 if scope is not None and scope.cancel_called:
@@ -41,6 +44,7 @@ class BulkGate:
                     await sender.park()
         finally:
             self._senders.remove(sender)
+            self._urgent -= is_urgent
             self._wake_next()
 
     def _wake_next(self) -> None:

@@ -87,7 +87,9 @@ def test_limits(tmp_path):
 @pytest.mark.full
 @pytest.mark.timeout(600)
 def test_hiring():
-    report = measure_hiring(["call", "run"], ["plain", "typed"], 0.2, 1, None, None, lambda _: None)
+    report = measure_hiring(
+        ["call", "run"], ["plain", "typed", "memory"], 0.2, 1, None, None, lambda _: None
+    )
     check_figures(report)
     assert min(map(report.get, ("call rate", "run typed_lone", "call lone over a2a"))) > 0
 

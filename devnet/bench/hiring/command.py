@@ -11,7 +11,7 @@ import typer
 from node.commands.common import JsonOption, hint, show
 
 _WAYS = ("call", "run")
-_ROWS = ("plain", "typed", "large", "threads")
+_ROWS = ("plain", "typed", "large", "threads", "memory")
 
 
 def hiring(
@@ -39,6 +39,7 @@ def hiring(
     typed      a typed, async agent, with ratings
     large      100 kB
     threads    from a blocking client's threads
+    memory     as plain, with each process's memory
 
     \b
     Example:

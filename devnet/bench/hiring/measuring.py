@@ -6,17 +6,21 @@ import subprocess
 import sys
 import tempfile
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import ExitStack, closing, contextmanager
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from importlib.util import find_spec
+from itertools import product
 from pathlib import Path
+from subprocess import PIPE
+from typing import Any
 
 from devnet.bench.actors.calls import ISOLATED, find_ray_obstacle
 from devnet.bench.compare import TREE, unpack
 from devnet.bench.jobs.lab import Lab
 from devnet.bench.report import Recorder, Report
 from devnet.processes import NodeProcess
+from node.machine.memory import read_rss_bytes
 from node.problem import Problem
 from protocols.genesis import Parameters
 
@@ -24,7 +28,14 @@ _BUYER, _SELLER = "buyer", "seller"
 _PROGRAMS = str(Path(__file__).with_name("programs.py"))
 _OTHERS = str(Path(__file__).with_name("others.py"))
 _EARLIER = "earlier"
-_PREFIXES = {"plain": "", "typed": "typed_", "large": "large_", "threads": "threads_"}
+_PREFIXES = {
+    "plain": "",
+    "typed": "typed_",
+    "large": "large_",
+    "threads": "threads_",
+    "memory": "memory_",
+}
+_SAMPLE_S = 1.0
 _RATIOS = (
     *((f"call {x}rate", f"ray {x}rate") for x in ("", "large_")),
     *((f"call {x}lone", f"a2a {x}lone") for x in ("", "large_")),
@@ -67,7 +78,8 @@ def measure_hiring(
                 for name, value in sides[side]().items():
                     figures[side + name].append(value)
     for name, values in figures.items():
-        recorder.add(name, "ms" if name.endswith("lone") else "1/s", values)
+        unit = "MiB" if name.endswith("MiB") else "ms" if name.endswith("lone") else "1/s"
+        recorder.add(name.removesuffix(" MiB"), unit, values)
     for ours, theirs in _RATIOS:
         if ours in figures and theirs in figures:
             pairs = zip(figures[ours], figures[theirs], strict=True)
@@ -80,14 +92,14 @@ def _measure_tree(
 ) -> dict[str, float]:
     with open_shop(tree, ["echo", *(["typed"] if "typed" in rows else [])]) as lab:
         home = str(lab.folder / _BUYER)
-        return {
-            f"{way} {_PREFIXES[row]}{name}": value
-            for way in ways
-            for row in rows
-            for name, value in _read_figures(
-                [sys.executable, "-P", _PROGRAMS, way, home, row, str(seconds)], tree
-            ).items()
-        }
+        figures = {}
+        for way, row in product(ways, rows):
+            command = [sys.executable, "-P", _PROGRAMS, way, home, row, str(seconds)]
+            watched = {f"{name}'s node": node.pid for name, node in lab.nodes.items()}
+            watched["agent"] = lab.sellers[_SELLER].pid
+            found = _read_figures(command, tree, watched if row == "memory" else None)
+            figures |= {f"{way} {_PREFIXES[row]}{name}": value for name, value in found.items()}
+        return figures
 
 
 @contextmanager
@@ -109,9 +121,24 @@ def open_shop(tree: Path, agents: Sequence[str]) -> Iterator[Lab]:
         yield lab
 
 
-def _read_figures(command: Sequence[str], tree: Path | None = None) -> dict[str, float]:
+def _read_figures(
+    command: Sequence[str], tree: Path | None = None, watched: Mapping[str, Any] | None = None
+) -> dict[str, float]:
+    """Run a program, and return its figures. With `watched`, which has processes' ids by name, also
+    report their memory and the program's, after a quarter of its time and at its end."""
     environment = os.environ | ({"PYTHONPATH": str(tree)} if tree else {})
-    done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
-    if done.returncode:
-        raise Problem("bench-hiring", f"a program failed: {done.stderr[-600:]}")
-    return dict(json.loads(done.stdout.splitlines()[-1]))
+    samples = []
+    with subprocess.Popen(command, stdout=PIPE, stderr=PIPE, text=True, env=environment) as program:
+        pids = {**watched, "buyer": program.pid} if watched else {}
+        while True:
+            with suppress(subprocess.TimeoutExpired):
+                out, error = program.communicate(timeout=_SAMPLE_S if watched else None)
+                break
+            samples.append({name: read_rss_bytes(pid) / 2**20 for name, pid in pids.items()})
+    if program.returncode:
+        raise Problem("bench-hiring", f"a program failed: {error[-600:]}")
+    figures = dict(json.loads(out.splitlines()[-1]))
+    if samples := [sample for sample in samples if sample["buyer"]]:  # it had not ended yet
+        for when, sample in (("early", samples[len(samples) // 4]), ("late", samples[-1])):
+            figures |= {f"{name} {when} MiB": size for name, size in sample.items()}
+    return figures
