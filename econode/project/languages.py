@@ -35,18 +35,27 @@ CachedFiles = Iterator[tuple[str, str]]
 """Each file's path below the cache at a seller, and its location on this machine."""
 
 
+class ToolHome(NamedTuple):
+    """The folder in which a tool unpacks packages, and its path where that of home is taken."""
+
+    variable: str
+    find: Callable[[], str]
+    elsewhere: str
+
+
 class Cache(NamedTuple):
     """A cache outside the project, of which a seller gets what the project's `lock` file names.
 
     `list_files` takes the lock's text and its folder. Each of `mounts` shows a subfolder of those
-    files read-only at a path of the container. Without any, the files keep this machine's paths.
-    `variables` make the tool use them, and ask no server.
+    files read-only at a path of the container, which may be relative to the tool's `home`. Without
+    any, the files keep this machine's paths. `variables` make the tool use them, and ask no server.
     """
 
     lock: str
     list_files: Callable[[str, str], CachedFiles]
     mounts: tuple[tuple[str, str], ...]
     variables: Mapping[str, str]
+    home: ToolHome | None = None
 
 
 class Language(NamedTuple):
@@ -68,11 +77,20 @@ class Language(NamedTuple):
         return bool(has_layout or (self.linked_from and self.linked_from in target))
 
 
+def _find_cargos_home() -> str:
+    return os.path.abspath(os.getenv("CARGO_HOME") or os.path.expanduser("~/.cargo"))
+
+
+def _find_gos_modules() -> str:
+    workspace = (os.getenv("GOPATH") or os.path.expanduser("~/go")).split(os.pathsep)[0]
+    return os.path.abspath(os.getenv("GOMODCACHE") or f"{workspace}/pkg/mod")
+
+
 def _list_crates(lock: str, _: str) -> CachedFiles:
     """The archives of the crates from crates.io, and their entries in its index."""
     import tomllib
 
-    registry = os.path.join(os.getenv("CARGO_HOME") or os.path.expanduser("~/.cargo"), "registry")
+    registry = f"{_find_cargos_home()}/registry"
     # A mirror of crates.io has a folder of its own. The lock's checksums tell cargo what is right.
     sources = sorted(
         glob.glob("*", root_dir=f"{registry}/index"), key=lambda x: x not in _CRATES_IO_FOLDERS
@@ -94,8 +112,7 @@ def _list_crates(lock: str, _: str) -> CachedFiles:
 
 def _list_go_modules(lock: str, _: str) -> CachedFiles:
     """The cache's downloads have the layout of a proxy, so Go reads them as one."""
-    workspace = (os.getenv("GOPATH") or os.path.expanduser("~/go")).split(os.pathsep)[0]
-    downloads = f"{os.getenv('GOMODCACHE') or f'{workspace}/pkg/mod'}/cache/download"
+    downloads = f"{_find_gos_modules()}/cache/download"
     for module, version, is_only_described in _GO_MODULE.findall(lock):
         stem = re.sub("[A-Z]", lambda found: f"!{found[0].lower()}", f"{module}/@v/{version}")
         for suffix in (".mod", ".info") if is_only_described else (".zip",):
@@ -137,11 +154,12 @@ _CARGO = Cache(
     "Cargo.lock",
     _list_crates,
     tuple(
-        (kind, f"~/.cargo/registry/{kind}/{folder}")
+        (kind, f"registry/{kind}/{folder}")
         for kind in ("cache", "index")
         for folder in _CRATES_IO_FOLDERS
     ),
-    {"CARGO_NET_OFFLINE": "true", "CARGO_HOME": f"{HOME}/.cargo"},  # an image may set another
+    {"CARGO_NET_OFFLINE": "true"},
+    ToolHome("CARGO_HOME", _find_cargos_home, f"{HOME}/.cargo"),
 )
 _GO = Cache(
     "go.sum",
@@ -152,8 +170,8 @@ _GO = Cache(
         "GOPROXY": f"file://{_GO_PROXY}",
         "GOFLAGS": "-modcacherw",
         "GOTOOLCHAIN": "local",
-        "GOMODCACHE": f"{HOME}/go/pkg/mod",
     },
+    ToolHome("GOMODCACHE", _find_gos_modules, f"{HOME}/go/pkg/mod"),
 )
 LANGUAGES = (
     Language("node", folder=b"node_modules"),

@@ -17,8 +17,9 @@ from econode.machine.machine_size import count_cores
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets
 from econode.system.packages import Packages
-from econode.system.parts import Part
-from econode.system.screening import Screen, find_source, is_forced
+from econode.system.parts import Part, PartKind
+from econode.system.screening import Screen, find_source, is_sent_anyway
+from econode.system.settings import may_describe_machine
 from econode.system.walking import Walk
 
 _THREADS_MAX = 4
@@ -48,7 +49,7 @@ class FileIndex:
     def __init__(self, part: Part, packages: Packages, stored: Path) -> None:
         self._part = part
         self._packages = packages
-        self._screen = Screen(packages, Secrets(os.environ))
+        self._screen = Screen(packages, Secrets(os.environ), part.kind is PartKind.PACKAGES)
         self._known = _load(stored)
         self._unsettled: set[bytes] = set()
 
@@ -65,7 +66,7 @@ class FileIndex:
         }
         self._read_all(walk, [path for path in walk.files if path not in self._known], make_meter)
         suspect = (path for path, known in self._known.items() if known.has_secret)
-        secret = {path for path in suspect if not is_forced(self._part.top + b"/" + path)}
+        secret = {path for path in suspect if not is_sent_anyway(self._part, path)}
         entries = []
         withheld = []
         for path, status in walk.files.items():
@@ -88,7 +89,7 @@ class FileIndex:
         def read_group(start: int) -> int:
             group = paths[start : start + _FILES_PER_TASK]
             for path in group:
-                self._known[path] = self._read(path, walk.files[path])
+                self._known[path] = self._read(path, walk.files[path], path in walk.own)
             return sum(walk.files[path].st_size for path in group)
 
         threads = ThreadPoolExecutor(min(count_cores(), _THREADS_MAX))
@@ -98,7 +99,7 @@ class FileIndex:
         finally:
             threads.shutdown(cancel_futures=True)
 
-    def _read(self, path: bytes, status: os.stat_result) -> _Indexed:
+    def _read(self, path: bytes, status: os.stat_result, is_own_setting: bool) -> _Indexed:
         location = self._part.top + b"/" + path
         if not is_settled(path, status, time.time_ns()):
             self._unsettled.add(path)
@@ -107,6 +108,7 @@ class FileIndex:
             while block := file.read(BLOCK_BYTES):
                 keys.append(make_key(block))
             has_secret = self._screen.holds_secret(location, file)
+            has_secret = has_secret or (is_own_setting and may_describe_machine(file))
             # Only this file, with this content, was admitted.
             if make_stamp(os.fstat(file.fileno())) == make_stamp(status):
                 return _Indexed(make_stamp(status), b"".join(keys), has_secret)

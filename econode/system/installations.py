@@ -1,11 +1,12 @@
-"""Finds the programs on the PATH that no package manager has installed, and their own folders."""
+"""Finds the programs and libraries that no package manager has installed, and their own folders."""
 
 import glob
 import os
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from itertools import takewhile
 
 from econode.folders.scope import holds_home, is_within
 from econode.formats.commands.container_paths import (
@@ -15,12 +16,19 @@ from econode.formats.commands.container_paths import (
     is_system_path,
 )
 from econode.project.filtering import is_environment
+from econode.system.own_packages import Library
 from econode.system.parts import LOCAL, Part, PartKind
 
 _PATH_VARIABLES = (
     *("LD_LIBRARY_PATH", "LIBRARY_PATH", "CPATH", "PKG_CONFIG_PATH", "CMAKE_PREFIX_PATH"),
     *("JAVA_HOME", "CUDA_HOME", "GOROOT", "RUSTUP_HOME"),
 )
+_PREFIX_VARIABLES = ("JAVA_HOME", "CUDA_HOME", "GOROOT")
+_LINKING_FOLDERS = (b"/usr/bin", b"/usr/sbin", b"/usr/lib/jvm", b"/etc/alternatives")
+"""Vendors' packages put links there, which lead out of the system."""
+_LOADERS_SETTINGS = (b"/etc/ld.so.conf", b"/etc/ld.so.conf.d/*.conf")
+_LIBRARY = re.compile(rb"\.so(\.[\d.]+)?$")
+_LIBRARY_FOLDER = re.compile(rb"(.+?)/lib(64)?(/[^/]+)?")
 _LOCALE = re.compile(r"(LANG|LANGUAGE|LC_(?!TERMINAL)[A-Z]+)=[\w.@:-]{1,100}")
 _UNUSABLE = re.compile(rb"^/(snap|nix|gnu|run|mnt/[a-z]|var/lib/(flatpak|snapd))/|/shims/")
 """Programs there need a service, a store, Windows or a version manager's private state."""
@@ -34,8 +42,9 @@ _SIGNS_OF_PREFIX = (b"lib", b"lib64", b"libexec", b"share")
 
 
 def is_program(location: bytes) -> bool:
-    """Whether a file is an executable binary of Linux, or a script."""
-    if not (os.path.isfile(location) and os.access(location, os.R_OK | os.X_OK)):
+    """Whether a file is an executable binary of Linux, a script, or a shared library."""
+    access = os.R_OK if _LIBRARY.search(location) else os.R_OK | os.X_OK
+    if not (os.path.isfile(location) and os.access(location, access)):
         return False
     with open(location, "rb") as file:
         return file.read(4).startswith((b"\x7fELF", b"#!"))
@@ -52,7 +61,10 @@ def _list_paths(value: str) -> list[bytes]:
 class Installations:
     """The installations that a command with these `variables` finds. `project` is never one."""
 
-    def __init__(self, variables: Mapping[str, str], project: bytes) -> None:
+    def __init__(
+        self, variables: Mapping[str, str], project: bytes, libraries: Sequence[Library] = ()
+    ) -> None:
+        self.libraries = libraries
         self._variables = dict(variables)
         self._project = project
         self._home = os.path.realpath(os.path.expanduser(b"~"))
@@ -62,6 +74,11 @@ class Installations:
         for folder in dict.fromkeys(_list_paths(variables.get("PATH", ""))):
             with suppress(OSError):  # a shell passes over such a folder, too
                 self._add_search_folder(folder)
+        self._add_linked_and_loaded()
+        for library in libraries:
+            kind = PartKind.OWN_CODE if library.tool.is_handwritten else PartKind.PACKAGES
+            for folder in map(os.fsencode, library.own):
+                self._add(folder, kind, tuple(map(os.fsencode, library.tool.only)))
 
     def list_parts(self) -> list[Part]:
         """The outermost ones. A shared folder of programs gets mount points for those within it."""
@@ -84,6 +101,32 @@ class Installations:
                 self._add(package[0], PartKind.INSTALLATION)
             else:
                 self._add(*self._find_own_folder(os.path.dirname(name)))
+
+    def _add_linked_and_loaded(self) -> None:
+        variables = self._variables
+        folders = [*_list_paths(variables.get("LD_LIBRARY_PATH", "")), *_list_loaders_folders()]
+        prefixes = [x for name in _PREFIX_VARIABLES for x in _list_paths(variables.get(name, ""))]
+        for link, target in _list_outward_links():
+            if os.path.isdir(target):
+                prefixes.append(target)
+            elif _LIBRARY.search(target):
+                folders.append(os.path.dirname(target))
+            elif is_program(target) and not _is_of_environment(link):
+                self.add_program(link)
+        for prefix in prefixes:
+            if os.path.isdir(prefix + b"/bin") and not _is_system(os.path.realpath(prefix)):
+                self._add(*self._find_own_folder(prefix + b"/bin"))
+        for folder in dict.fromkeys(folders):
+            if not _is_system(os.path.realpath(folder)) and glob.glob(b"*.so*", root_dir=folder):
+                self._add(*self._find_librarys_folder(folder))
+
+    def _find_librarys_folder(self, folder: bytes) -> tuple[bytes, PartKind]:
+        """The folder that the shared libraries in `folder` need. In doubt, only they go."""
+        prefix = inside[1] if (inside := _LIBRARY_FOLDER.fullmatch(folder)) else folder
+        has_sign = inside and any(os.path.isdir(prefix + x) for x in (b"/bin", b"/include"))
+        if (has_sign or self._is_application(prefix)) and not self._is_shared(prefix):
+            return prefix, PartKind.INSTALLATION
+        return folder, PartKind.PROGRAMS
 
     def _add_search_folder(self, folder: bytes) -> None:
         if _is_system(folder) and not is_within(folder, LOCAL):
@@ -135,7 +178,7 @@ class Installations:
     def _may_go(self, folder: bytes) -> bool:
         return not (_UNUSABLE.search(folder + b"/") or is_within(folder, self._project))
 
-    def _add(self, folder: bytes, kind: PartKind) -> None:
+    def _add(self, folder: bytes, kind: PartKind, only: tuple[bytes, ...] = ()) -> None:
         real = os.path.realpath(folder)
         if not (self._may_go(folder) and self._may_go(real) and _can_mount(real)):
             return
@@ -143,9 +186,11 @@ class Installations:
             return
         if is_within(self._project, real) and real != LOCAL:
             return
+        if kind.is_of_tool and real in self._shared_folders and not only:
+            return
         known = self._found.get(real, Part(real, kind))
-        if kind is PartKind.INSTALLATION:
-            known = known._replace(kind=kind)
+        if kind is not PartKind.PROGRAMS:
+            known = known._replace(kind=kind, only=only)
         if folder not in known.targets and _can_mount(folder) and folder != LOCAL:
             known = known._replace(aliases=(*known.aliases, folder))
         self._found[real] = known
@@ -160,6 +205,10 @@ class Installations:
             kept = dict.fromkeys(filter(None, (_locate(path, targets) for path in paths)))
             if kept:
                 variables[name] = os.fsdecode(b":".join(kept))
+        for library in self.libraries:
+            folders = (_locate(os.fsencode(x), targets) for x in library.folders)
+            if any(_locate(os.fsencode(x), targets) for x in library.own):
+                variables |= library.tool.make_variables([os.fsdecode(x) for x in folders if x])
         return variables | {
             x: y for x, y in self._variables.items() if _LOCALE.fullmatch(f"{x}={y}")
         }
@@ -170,11 +219,33 @@ class Installations:
         below = (x[len(y) :] for x in part.targets for y in homes if x.startswith(y + b"/"))
         return [*part.targets, *dict.fromkeys(HOME.encode() + path for path in below)]
 
+    def list_before_system(self) -> list[bytes]:
+        """The folders on the PATH whose programs take precedence over those of /usr/bin."""
+        folders = _list_paths(self._variables.get("PATH", ""))
+        return list(takewhile(lambda folder: os.path.realpath(folder) != b"/usr/bin", folders))
+
     def list_unusable(self) -> list[bytes]:
         """The folders on the PATH whose programs cannot go. Environments stand in for pyenv's."""
         folders = dict.fromkeys(_list_paths(self._variables.get("PATH", "")))
         unusable = (x for x in folders if _UNUSABLE.search(x + b"/") and os.path.isdir(x))
         return [folder for folder in unusable if not folder.endswith(b"pyenv/shims")]
+
+
+def _list_outward_links() -> Iterator[tuple[bytes, bytes]]:
+    """The system's links that name a path outside it, each with that path."""
+    for folder in _LINKING_FOLDERS:
+        with suppress(OSError), os.scandir(folder) as listing:
+            for link in (entry.path for entry in listing if entry.is_symlink()):
+                target = os.path.normpath(os.path.join(folder, os.readlink(link)))
+                if not target.startswith((b"/usr/", b"/etc/", b"/var/", b"/bin/", b"/lib")):
+                    yield link, target
+
+
+def _list_loaders_folders() -> Iterator[bytes]:
+    for path in (x for pattern in _LOADERS_SETTINGS for x in sorted(glob.glob(pattern))):
+        with suppress(OSError), open(path, "rb") as file:
+            lines = (line.partition(b"#")[0].strip() for line in file)
+            yield from (os.path.normpath(line) for line in lines if line.startswith(b"/"))
 
 
 def is_covered(path: bytes, parts: Iterable[Part]) -> bool:

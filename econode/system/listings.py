@@ -21,8 +21,15 @@ import msgspec
 
 from econode.folders.chunking import cut_bytes
 from econode.folders.scanning import MakeMeter
-from econode.formats.commands.manifest import ENTRIES_MAX, MANIFEST_BYTES_MAX, encode_manifest
-from econode.formats.commands.system_messages import SYSTEM_FILE_BYTES_MAX
+from econode.formats.commands.container_paths import STAYED
+from econode.formats.commands.manifest import (
+    ENTRIES_MAX,
+    MANIFEST_BYTES_MAX,
+    Entry,
+    Kind,
+    encode_manifest,
+)
+from econode.formats.commands.system_messages import STAYED_MAX, SYSTEM_FILE_BYTES_MAX
 from econode.machine.cache_folder import find_cache
 from econode.machine.machine_size import count_cores
 from econode.machine.syncing import TEMPORARY_SUFFIX, write_atomic
@@ -35,6 +42,7 @@ from econode.text.wording import flag
 
 if TYPE_CHECKING:
     from econode.system.packages import Packages
+    from econode.system.walking import Walk
 
 _FORMAT = 1
 _FILES_PER_PROCESS = 10_000
@@ -45,18 +53,20 @@ _KEPT_SECONDS = 7 * 86_400
 class Summary(msgspec.Struct, frozen=True):
     """The number and size of the files in one part of the system, such as /usr.
 
-    `edited`, `withheld`, `private` and `ignored` are the relative paths of files that are not sent.
+    `withheld`, `private` and `ignored` are the relative paths of files that are not sent. `own` are
+    those of the owner's settings, and the listing has a placeholder for each that has `stayed`.
     `recipe` is that of the listing; empty if the part was only measured.
     """
 
     files: int
     size: int
-    edited: list[bytes]
+    own: list[bytes] = []
     withheld: list[bytes] = []
     recipe: bytes = b""
     plan: str = ""
     private: list[bytes] = []
     ignored: list[bytes] = []
+    stayed: list[bytes] = []
 
 
 @cache
@@ -68,6 +78,11 @@ def _identify_rules() -> str:
     paths = [*sorted(package.glob("*.py")), *(package.parent / "project" / x for x in searches)]
     paths.append(package.parent / "plain_text.py")
     return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
+
+
+def _make_placeholders(settings: Iterable[bytes]) -> Iterator[Entry]:
+    for number, path in enumerate(settings):
+        yield Entry(path, Kind.LINK, f"{STAYED}/{number}".encode())
 
 
 class PartCache:
@@ -129,7 +144,8 @@ class PartCache:
         if summary := self.find_current():
             return summary
         walk = walk_part(self.part, packages)
-        return Summary(len(walk.files), sum(x.st_size for x in walk.files.values()), walk.edited)
+        size = sum(x.st_size for x in walk.files.values())
+        return Summary(len(walk.files), size, sorted(walk.own))
 
     def renew(self, packages: "Packages", make_meter: MakeMeter) -> Summary:
         """List the part. Only new and changed files are read."""
@@ -142,14 +158,23 @@ class PartCache:
             self._refuse_large_files(walk.files)
             index = FileIndex(self.part, packages, self._index)
             files, withheld = index.list_files(walk, make_meter)
-            listing = encode_manifest([*walk.entries.values(), *files])
+            stayed = self._list_stayed(walk, withheld)
+            listing = encode_manifest([*walk.entries.values(), *files, *_make_placeholders(stayed)])
             self._refuse_above(len(listing), MANIFEST_BYTES_MAX, "bytes in its listing")
             size = sum(walk.files[entry.path].st_size for entry in files)
             recipe, _ = cut_bytes(listing)
             plan = f"{os.urandom(8).hex()}.plan"
             withheld += walk.secret
             summary = Summary(
-                len(files), size, walk.edited, withheld, recipe, plan, walk.private, walk.ignored
+                len(files),
+                size,
+                sorted(walk.own),
+                withheld,
+                recipe,
+                plan,
+                walk.private,
+                walk.ignored,
+                stayed,
             )
             self._remove(self._folder.glob("*.plan"), unused_s=-1)
             self._remove(self._folder.glob(f"*{TEMPORARY_SUFFIX}"), unused_s=-1)  # from a crash
@@ -160,6 +185,19 @@ class PartCache:
             write_atomic(self._folder / "summary", msgspec.msgpack.encode(summary))
             self._remove_old()
         return summary
+
+    def _list_stayed(self, walk: "Walk", withheld: list[bytes]) -> list[bytes]:
+        stayed = walk.own - walk.files.keys() - walk.entries.keys()
+        stayed |= walk.own.intersection(withheld)
+        if len(stayed) > STAYED_MAX:
+            raise Problem(
+                "too-large",
+                f"expected at most {STAYED_MAX:,} settings that stay, got {len(stayed):,}",
+                where=os.fsdecode(self.part.top),
+                remedy=f"to run without a folder of them, put a line such as /etc/NAME into the"
+                f" project's {IGNORE_FILE}",
+            )
+        return sorted(stayed)
 
     def distrust(self, path: bytes) -> None:
         """Have the next run read a file again, which has changed and may have kept its stamp."""

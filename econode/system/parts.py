@@ -10,11 +10,12 @@ LOCAL = b"/usr/local"
 GENERATED_SETTINGS = b"""
     ld.so.cache papersize timezone texmf/web2c/texmf.cnf xml sgml ssl/certs/ca-certificates.crt
     ssl/certs/java/cacerts pki/ca-trust/extracted ca-certificates/extracted
+    crypto-policies/back-ends crypto-policies/config crypto-policies/state
 """.split()
 """The paths in /etc that packages' scripts write, and without which their programs fail."""
 GENERATED_STATE = b"""
     cache/fontconfig lib/texmf lib/ghostscript lib/dpkg/status lib/ghc/package.conf.d lib/gems
-    lib/aspell lib/ispell lib/dictionaries-common lib/xml-core lib/sgml-base
+    lib/aspell lib/ispell lib/dictionaries-common lib/xml-core lib/sgml-base lib/mecab
 """.split()
 """The paths in /var that packages' scripts write. Nothing else of /var is listed."""
 UNUSED_FOLDERS = frozenset(
@@ -32,39 +33,65 @@ class PartKind(StrEnum):
     PACKAGED = "packaged"
     """/usr, and /bin or /lib where they are folders."""
     SETTINGS = "settings"
+    """/etc, without the files that the owner has edited or added."""
+    OWN_SETTINGS = "own settings"
+    """/etc with those."""
     STATE = "state"
     INSTALLATION = "installation"
     PROGRAMS = "programs"
     """A folder that many programs share, such as ~/.local/bin. Only those programs are listed."""
+    PACKAGES = "packages"
+    """A folder of published packages that a tool keeps for the user, such as R's library."""
+    OWN_CODE = "own code"
+    """Likewise, but the user may have written them, as in ~/texmf."""
+
+    @property
+    def is_settings(self) -> bool:
+        return self in (PartKind.SETTINGS, PartKind.OWN_SETTINGS)
+
+    @property
+    def is_of_tool(self) -> bool:
+        return self in (PartKind.PACKAGES, PartKind.OWN_CODE)
 
 
 class Part(NamedTuple):
     """`top` is a real path. A container sees the part there, and at its `aliases`.
 
-    `mount_points` are relative paths that the listing must have; folders end with a slash.
+    `mount_points` are relative paths that the listing must have; folders end with a slash. If there
+    is an `only`, nothing else is listed. Of the owner's settings, a project runs without those that
+    match `absent`, and the `forced` ones go even with a supposed secret.
     """
 
     top: bytes
     kind: PartKind
     aliases: tuple[bytes, ...] = ()
     mount_points: tuple[bytes, ...] = ()
+    only: tuple[bytes, ...] = ()
+    absent: tuple[bytes, ...] = ()
+    forced: tuple[bytes, ...] = ()
 
     @property
     def name(self) -> bytes:
         """What the user agrees to. A yes to a folder's programs must not cover all of it."""
-        return self.top + (b"/*" if self.kind is PartKind.PROGRAMS else b"")
+        if self.kind is PartKind.PROGRAMS:
+            return self.top + b"/*"
+        return self.top + (b"/" if self.kind.is_of_tool else b"")
 
     @property
     def targets(self) -> tuple[bytes, ...]:
         return (self.top, *self.aliases)
 
 
-def list_base_parts() -> list[Part]:
-    """The parts that always go with a system."""
+def make_settings_part() -> Part:
+    return Part(b"/etc", PartKind.SETTINGS, mount_points=tuple(map(str.encode, REPLACED_ETC_FILES)))
+
+
+def list_base_parts(settings: Part | None = None) -> list[Part]:
+    """The parts that always go with a system, with this variant of /etc."""
     folders = [os.fsencode(x) for x in SYSTEM_FOLDERS if os.path.isdir(x) and not os.path.islink(x)]
     return [
         *(Part(folder, PartKind.PACKAGED) for folder in folders),
-        Part(b"/etc", PartKind.SETTINGS, mount_points=tuple(map(str.encode, REPLACED_ETC_FILES))),
+        settings or make_settings_part(),
         Part(b"/var", PartKind.STATE, mount_points=(b"tmp/",)),
     ]
 

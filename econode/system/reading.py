@@ -1,5 +1,6 @@
 """Reads the blocks of a listed part for a seller. No other content of the system leaves."""
 
+import mmap
 import os
 import stat
 from abc import ABC, abstractmethod
@@ -56,12 +57,16 @@ class ListedPart(ServedPart):
         self.cache = cache
         self.summary = summary
         self._secrets = Secrets(os.environ)
+        self._listing: mmap.mmap | None = None
+        """It outlasts its file, since the user may clear the cache during a run."""
+        if summary.recipe:
+            with cache.locate(summary).open("rb") as file:
+                self._listing = mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ)
 
     @cached_property
     def entries(self) -> list[Entry]:
         """Most runs need no file, and so never load these."""
-        data = self.cache.locate(self.summary).read_bytes()
-        return msgspec.msgpack.decode(data, type=list[Entry]) if data else []
+        return msgspec.msgpack.decode(self._listing, type=list[Entry]) if self._listing else []
 
     def locate(self, index: int) -> bytes:
         return self.cache.part.top + b"/" + self.entries[index].path
@@ -91,7 +96,7 @@ class ListedPart(ServedPart):
         if not self._secrets.find(block):
             return False
         from econode.system.packages import Packages  # slow to import
-        from econode.system.screening import is_forced
+        from econode.system.screening import is_sent_anyway
 
-        location = self.locate(index)
-        return not (is_forced(location) or Packages().is_unchanged(location, file))
+        is_forced = is_sent_anyway(self.cache.part, self.entries[index].path)
+        return not (is_forced or Packages().is_unchanged(self.locate(index), file))

@@ -15,11 +15,15 @@ from econode.project.file_kinds import has_source_suffix
 from econode.project.filtering import Omission, is_key_file, judge_name
 from econode.project.ignoring import IGNORE_FILE, Verdict, load_ignore_rules
 from econode.system.packages import Packages
+from econode.system.parts import Part
 
 SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
 PROGRAM_FOLDERS = (b"/bin", b"/sbin")
 _BYTE_CODE = re.compile(rb"__pycache__/([^/.]+)\.[^/]*$")
-_PAGES = (b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3")
+_PAGES = (
+    *(b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3"),
+    *(b".pom", b".module"),  # Maven's and Gradle's descriptions of packages
+)
 _LIBRARY = re.compile(
     rb"""/(
         node_modules | (site|dist)-packages | gems | texmf-dist | tlpkg
@@ -47,6 +51,10 @@ def is_forced(location: bytes) -> bool:
     return load_ignore_rules(folder).judge(location, False) is Verdict.FORCED
 
 
+def is_sent_anyway(part: Part, path: bytes) -> bool:
+    return path in part.forced or is_forced(part.top + b"/" + path)
+
+
 def is_in_library(location: bytes) -> bool:
     """Whether a path lies where a language keeps its standard library or published packages."""
     return bool(_LIBRARY.search(location))
@@ -62,9 +70,10 @@ def find_source(path: bytes) -> bytes:
 
 
 class Screen:
-    """Judges a file by its own name and its content."""
+    """Judges a file by its own name and its content. All may lie in one published library."""
 
-    def __init__(self, packages: Packages, secrets: Secrets) -> None:
+    def __init__(self, packages: Packages, secrets: Secrets, is_library: bool = False) -> None:
+        self._is_library = is_library
         self._packages = packages
         self._secrets = secrets
 
@@ -80,7 +89,7 @@ class Screen:
                 return bool(self._secrets.find(head))
             return search_secrets(head, self._secrets, with_weak=False).has_key
         folder, name = os.path.split(location)
-        is_published = is_in_library(location) or self._packages.owns(location)
+        is_published = self._is_library or is_in_library(location) or self._packages.owns(location)
         if b"\0" in head and location.startswith(b"/usr/"):  # packages' scripts make such caches
             is_published = is_published or self._packages.owns(folder)
         is_code = has_source_suffix(os.fsdecode(name)) and not name.endswith(SHELL_SCRIPTS)

@@ -21,6 +21,7 @@ from econode.system.installations import is_program
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 from econode.system.screening import is_forced, is_private_folder
+from econode.system.settings import is_absent
 from econode.system.stamps import Plan, sum_stamp, sum_stamps
 
 _GPU_DRIVER = re.compile(
@@ -36,7 +37,8 @@ _SETTLED_NS = 50_000_000
 class Walk:
     """The paths are relative to the part's top. `entries` are the folders, links and mount points.
 
-    `edited` are packages' settings that the owner has changed, and `secret` the folders whose
+    `own` are the settings that the owner has edited or added, and without which a run must not go
+    on. Those that may go are among the `files`, too. `secret` are the folders whose
     names speak of secrets. `private` are an installation's files and folders that not every user
     may read; the empty path is all of it. An ignore file names those that are `ignored`. Unless it
     `is_settled`, a later change may not show in the `plan`.
@@ -44,7 +46,7 @@ class Walk:
 
     entries: dict[bytes, Entry] = field(default_factory=dict)
     files: dict[bytes, os.stat_result] = field(default_factory=dict)
-    edited: list[bytes] = field(default_factory=list)
+    own: set[bytes] = field(default_factory=set)
     secret: list[bytes] = field(default_factory=list)
     private: list[bytes] = field(default_factory=list)
     ignored: list[bytes] = field(default_factory=list)
@@ -65,6 +67,7 @@ class _Walker:
         self._part = part
         self._packages = packages
         self._prefix = part.top + b"/"
+        self._only = parts.GENERATED_STATE if part.kind is PartKind.STATE else part.only
         self._walk = Walk()
         self._waiting = [b""]
         self._rules: dict[bytes, IgnoreRules] = {}
@@ -72,14 +75,14 @@ class _Walker:
 
     def run(self) -> Walk:
         walk = self._walk
-        if self._part.kind is PartKind.SETTINGS:
+        if self._part.kind.is_settings:
             databases = self._packages.list_databases()
             walk.plan.append((b"/", databases, sum_stamps(b"/", databases)))
         self._begin()
         while self._waiting:
             with suppress(FileNotFoundError, NotADirectoryError, PermissionError):
                 self._visit(self._waiting.pop())
-        if self._part.kind is PartKind.SETTINGS:
+        if self._part.kind.is_settings:
             self._drop_private_names()
         for point in self._part.mount_points:
             self._add_mount_point(point)
@@ -102,8 +105,8 @@ class _Walker:
         names = [b".", *os.listdir(location)]
         if IGNORE_FILE.encode() in names:
             rules = rules.enter(location[:-1])
-        if self._part.kind is PartKind.STATE:
-            names = self._choose_state(folder, names)
+        if self._only:
+            names = self._choose_listed(folder, names)
         total = 0
         unwatched = set()
         for name in names:
@@ -121,11 +124,11 @@ class _Walker:
                     total += sum_stamp(status)
         self._walk.plan.append((location, [x for x in names if x not in unwatched], total))
 
-    def _choose_state(self, folder: bytes, names: list[bytes]) -> list[bytes]:
+    def _choose_listed(self, folder: bytes, names: list[bytes]) -> list[bytes]:
         """Above the listed folders, only the names that lead to them count, even if absent."""
-        if is_within(folder, *parts.GENERATED_STATE):
+        if is_within(folder, *self._only):
             return names
-        below = (x.removeprefix(folder) for x in parts.GENERATED_STATE if x.startswith(folder))
+        below = (x.removeprefix(folder) for x in self._only if x.startswith(folder))
         return sorted({path.partition(b"/")[0] for path in below})
 
     def _add(self, path: bytes, name: bytes, status: os.stat_result, rules: IgnoreRules) -> None:
@@ -149,7 +152,7 @@ class _Walker:
     def _is_of_installation(self, path: bytes) -> bool:
         if self._part.kind is PartKind.PROGRAMS:
             return is_program(self._prefix + path)
-        return self._part.kind is PartKind.INSTALLATION
+        return self._part.kind is PartKind.INSTALLATION or self._part.kind.is_of_tool
 
     def _add_folder(
         self, path: bytes, name: bytes, status: os.stat_result, rules: IgnoreRules
@@ -163,7 +166,8 @@ class _Walker:
             if is_key_file(name) or judge_name(name) is Omission.VERSION_CONTROL:
                 return
         location = self._prefix + path
-        is_screened = kind is not PartKind.SETTINGS  # there, only packages' files go anyway
+        # Each setting is judged by its whole path, and a published package may have any name.
+        is_screened = not kind.is_settings and kind is not PartKind.PACKAGES
         is_screened = is_screened and rules.judge(location, True) is not Verdict.FORCED
         if is_screened and is_private_folder(location, self._packages):
             self._walk.secret.append(path)
@@ -172,7 +176,7 @@ class _Walker:
             self._walk.entries[path] = Entry(path, Kind.FOLDER)
             return
         # fontconfig rereads all fonts unless their folders have the times that its cache names.
-        is_timed = kind not in (PartKind.SETTINGS, PartKind.STATE)
+        is_timed = not kind.is_settings and kind is not PartKind.STATE
         modified_ns = max(0, status.st_mtime_ns) if is_timed else 0
         self._walk.entries[path] = Entry(path, Kind.FOLDER, modified_ns=modified_ns)
         self._waiting.append(path + b"/")
@@ -184,6 +188,8 @@ class _Walker:
             return self._part.kind is PartKind.INSTALLATION or path.count(b"/") == 1
         if self._part.kind is PartKind.PACKAGED:
             return path in parts.UNUSED_FOLDERS
+        if self._part.kind.is_of_tool:
+            return is_environment(self._prefix + path) or holds_home(self._prefix + path)
         if self._part.kind is not PartKind.INSTALLATION:
             return False
         if self._part.top == parts.LOCAL:
@@ -197,22 +203,29 @@ class _Walker:
         location = self._prefix + path
         if self._part.kind is PartKind.PROGRAMS:
             return is_program(location)
-        if self._part.kind is not PartKind.SETTINGS or is_forced(location):
+        if not self._part.kind.is_settings or is_forced(location):
+            return True
+        if is_within(path, *parts.GENERATED_SETTINGS):  # a package may own it, and change it
             return True
         if self._packages.has_setting(location) and status.st_size <= _SETTING_BYTES_MAX:
             with open(os.open(location, READ_FLAGS), "rb") as file:
                 if self._packages.is_unchanged(location, file):
                     return True
-            self._walk.edited.append(path)
+        if is_absent(self._part, path):
             return False
-        return is_within(path, *parts.GENERATED_SETTINGS)
+        self._walk.own.add(path)
+        return self._part.kind is PartKind.OWN_SETTINGS or path in self._part.forced
 
     def _drop_private_names(self) -> None:
         """Of /etc, keep only the links to what is listed, and the folders that are needed."""
         walk = self._walk
         links = [x.path for x in walk.entries.values() if x.kind is Kind.LINK]
-        filled = {parent for path in walk.files for parent in list_parents(path)}
+        filled = {parent for path in (*walk.files, *walk.own) for parent in list_parents(path)}
         kept = {path for path in links if self._leads_to_listed(path, filled)}
+        outward = set(filter(self._is_setting_elsewhere, set(links) - kept))
+        walk.own |= outward
+        kept |= outward.intersection(self._part.forced)
+        filled |= {parent for path in outward for parent in list_parents(path)}
         kept |= filled | {parent for path in kept for parent in list_parents(path)}
         walk.entries = {path: entry for path, entry in walk.entries.items() if path in kept}
         walk.entries[b"mtab"] = Entry(b"mtab", Kind.LINK, b"/proc/self/mounts")
@@ -221,9 +234,14 @@ class _Walker:
         real = os.path.realpath(self._prefix + link)
         if real.startswith(self._prefix):
             path = real.removeprefix(self._prefix)
-            return path in self._walk.files or path in folders
+            return path in self._walk.files or path in self._walk.own or path in folders
         is_state = is_within(real.removeprefix(b"/var/"), *parts.GENERATED_STATE)
         return is_state or link.startswith(b"alternatives/") or is_system_path(os.fsdecode(real))
+
+    def _is_setting_elsewhere(self, link: bytes) -> bool:
+        real = os.path.realpath(self._prefix + link)
+        is_elsewhere = os.path.isfile(real) and not real.startswith(self._prefix)
+        return is_elsewhere and not is_absent(self._part, link)
 
     def _add_mount_point(self, point: bytes) -> None:
         path = point.removesuffix(b"/")

@@ -75,6 +75,8 @@ class Container:
         """The process from which all the container's processes descend."""
         self.programs = bubblewrap.programs
         self.services: list[Callable[[], Awaitable[None]]] = [self._watch_disk]
+        self.last_checks: list[Callable[[], None]] = []
+        """They raise RunFailed for what a service may have missed just before the end."""
         self.ports = Ports(processes, PROXY_PORT if spec.has_network else None)
         self.shells: Shells | None = None
         self.steps: Steps | None = None
@@ -181,8 +183,8 @@ class Container:
             await self._kill_on_failure(partial(trio.to_thread.run_sync, self._disk.check, None))
         if self._failure is not None:
             raise self._failure
-        if self._spec.supply is not None:
-            self._spec.supply.check()
+        for check in self.last_checks:
+            check()
         if code == _KILLED and self.has_seen_memory_kill():
             detail = (
                 f"the seller ran out of memory, and its kernel killed {self._spec.subject}, which"
@@ -337,8 +339,10 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
         container.shells = Shells(spec, bubblewrap.shell_control, processes, cleanup)
         container.steps = Steps(spec, container.shells, processes)
         container.services.append(container.shells.watch)
-    if spec.supply is not None:
-        container.services.append(spec.supply.watch)
+    for guard in (spec.supply, layout.stayed):
+        if guard is not None:
+            container.services.append(guard.watch)
+            container.last_checks.append(guard.check)
     if layout.unshielded:
         container.services.append(partial(granted_folders.watch, layout.unshielded))
     bubblewrap.release(command_pid, cleanup)

@@ -113,11 +113,13 @@ def _can_overlay(writable: Sequence[Mount], scratch: Path) -> bool:
     """An overlay's work folder, which is in `scratch`, must share a disk with its upper layer."""
     scratch.mkdir(parents=True, exist_ok=True)
     devices = {path.stat().st_dev for path in (scratch, *(mount.source for mount in writable))}
-    return len(devices) == 1 and _try_overlay(scratch)
+    return len(devices) == 1 and try_overlay(scratch)
 
 
 @cache
-def _try_overlay(scratch: Path) -> bool:
+def try_overlay(scratch: Path) -> bool:
+    """Whether a writable overlay can have its folders below `scratch`. Blocks; raises OSError."""
+    scratch.mkdir(parents=True, exist_ok=True)
     top = Path(tempfile.mkdtemp(dir=scratch))
     try:
         paths = [top / name for name in ("lower", "upper", "work", "merged")]

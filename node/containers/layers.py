@@ -25,13 +25,14 @@ def make_layer(mount: Mount, folder: Path, is_compiling: bool) -> Layer:
     `is_compiling` says whether the node may still add bytecode to the environment.
     """
     _try_mount(mount.source, folder / "trial")
-    layer = Layer(mount, *_make_folders(folder))
+    layer = Layer(mount, *make_folders(folder))
     if is_compiling or get_container_uid_gid():
         _mirror_folders(mount.source, layer.upper, is_compiling)
     return layer
 
 
-def _make_folders(top: Path) -> tuple[Path, Path, Path]:
+def make_folders(top: Path) -> tuple[Path, Path, Path]:
+    """The upper, the work and the merged folder of a new overlay."""
     upper, work, merged = (top.resolve() / name for name in ("upper", "work", "merged"))
     for path in (upper, work, merged):
         path.mkdir(parents=True)
@@ -42,7 +43,7 @@ def _make_folders(top: Path) -> tuple[Path, Path, Path]:
 
 def _try_mount(lower: Path, top: Path) -> None:
     """Raise OSError unless a layer can be mounted. A layer's folders serve for only one mount."""
-    upper, work, merged = _make_folders(top)
+    upper, work, merged = make_folders(top)
     if sys.platform == "linux":  # without attributes, an overlay mounts but cannot replace folders
         os.setxattr(upper, _TRIAL_ATTRIBUTE, b"")
     paths = map(str, (lower, upper, work, merged))

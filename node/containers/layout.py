@@ -11,6 +11,7 @@ from econode.formats.commands.container_paths import (
     HIDDEN_FOLDERS,
     HOME,
     REPLACED_ETC_FILES,
+    STAYED,
     SYSTEM_FOLDERS,
     find_mount_obstacle,
     find_part_obstacle,
@@ -22,6 +23,7 @@ from node.containers import gpus, granted_folders, host_programs, image_mounts
 from node.containers.cores import render_cpu_files
 from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
+from node.containers.layers import make_folders
 from node.containers.mount_points import chown_to_container, prepare_mount_point
 from node.containers.owners_files import OWNERS_FILES
 from node.containers.script import USER, render_start_script
@@ -31,9 +33,11 @@ from node.containers.spec import (
     BuyerSystem,
     Layer,
     Mount,
+    ShownPart,
     Spec,
     get_container_uid_gid,
 )
+from node.containers.stayed_settings import StayedSettings
 from node.containers.trees import Tree, has_mount_point
 
 MOUNTS_MAX = 512
@@ -67,7 +71,7 @@ class Layout:
         """The granted folders, each with the place at which the launcher mounts its overlay."""
         self.unshielded: list[Mount] = []
         """The granted folders without an overlay, which must be watched for sockets and pipes."""
-        self.temporary = [spec.scratch / name for name in _TEMPORARY]
+        self.temporary = [spec.scratch / name for name in _list_temporary(spec)]
         """The folders that last only as long as the container, and count towards its quota."""
         self.temporary += [layer.upper for layer in spec.layers]
         self.devices = gpus.list_devices(spec.gpus)
@@ -79,10 +83,11 @@ class Layout:
             (str(x.mount.source.resolve()), str(x.upper), str(x.work), str(x.merged))
             for x in spec.layers
         ]
-        """The overlays over environments, in the same form."""
+        """The overlays over environments and a buyer's packages, in the same form."""
+        self.stayed: StayedSettings | None = None
         self._image_source = ""
         """The image's folder, as the launcher finds it."""
-        self._installations: dict[Mount, Tree] = {}
+        self._installations: dict[Mount, ShownPart] = {}
         """Those of a buyer's system. Their sources are paths for bubblewrap."""
         _check(spec)
         hidden = []  # an image or a buyer's system has none of the owner's files
@@ -90,6 +95,7 @@ class Layout:
             self._add_image(tree)
         elif spec.system is not None:
             self._add_buyer_system(spec.system)
+            self._add_placeholders(spec.system.stayed, cleanup)
         else:
             hidden = self._add_host_system()
         self._add_kernel_files(hidden)
@@ -144,7 +150,7 @@ class Layout:
             staged = self.stage(source)
         else:
             assert system is not None
-            if len(system.parts) > 1 or system.links:
+            if len(system.parts) > 1 or system.links or system.parts[0].is_writable:
                 raise RunFailed("crashed", "expected an image without further parts or links")
             source, (staged,) = system.parts[0].source, self._stage_parts(system)
         self._image_source = str(source.resolve()) if source else f"{self.fuse_folder}/0"
@@ -157,12 +163,9 @@ class Layout:
         own_files = self._write_own_files()
         points = self._list_mount_points(own_files)
         parts = dict(zip(system.parts, self._stage_parts(system), strict=True))
-        # An environment, an included folder or a granted one takes the place of an installation.
-        spec = self._spec
-        taken = [spec.path, *(mount.target for mount in _list_mounts(spec))]
         for part, staged in parts.items():
-            if part.target not in BASE_PARTS and not is_within(part.target, *taken):
-                self._installations[Mount(Path(staged), part.target)] = part.tree
+            if part.target not in BASE_PARTS and not _is_replaced(part, self._spec):
+                self._installations[Mount(Path(staged), part.target)] = part
                 points[part.target] = True
         for part, staged in parts.items():
             if part.target in BASE_PARTS:
@@ -171,17 +174,38 @@ class Layout:
             self.options += ["--symlink", target, path]
         self._add_host_files(own_files)
 
+    def _add_placeholders(self, settings: Sequence[str], cleanup: ExitStack) -> None:
+        if settings:
+            self.stayed = StayedSettings(settings, folder := self._spec.scratch / "stayed")
+            cleanup.callback(self.stayed.close)
+            self._bind("--ro-bind", Mount(folder, STAYED))
+
     def _stage_parts(self, system: BuyerSystem) -> list[str]:
+        """Where bubblewrap finds each part."""
         served = ""
         if system.supply is not None:
             (folder := self._spec.scratch / "system").mkdir()
             self.fuse_folder = str(folder.resolve())
             served = self.stage(folder)
         numbers = count()
-        return [
-            self.stage(part.source) if part.source else f"{served}/{next(numbers)}"
-            for part in system.parts
-        ]
+        layered: dict[Tree, str] = {}
+        staged = []
+        for part in system.parts:
+            number = None if part.source else next(numbers)
+            if part.is_writable and part.tree not in layered:
+                lower = part.source.resolve() if part.source else f"{self.fuse_folder}/{number}"
+                layered[part.tree] = self._stage_layer(str(lower))
+            if part.is_writable:
+                staged.append(layered[part.tree])
+            else:
+                staged.append(self.stage(part.source) if part.source else f"{served}/{number}")
+        return staged
+
+    def _stage_layer(self, lower: str) -> str:
+        upper, work, merged = make_folders(self._spec.scratch / f"layer-{len(self.layers)}")
+        self.layers.append((lower, str(upper), str(work), str(merged)))
+        self.temporary.append(upper)
+        return self.stage(merged)
 
     def _write_own_files(self) -> list[Mount]:
         """The files that cover those in the /etc of an image or a buyer's system."""
@@ -198,7 +222,7 @@ class Layout:
         spec = self._spec
         mounts = (*own_files, *spec.caches, *_list_mounts(spec))
         points = {mount.target: mount.source.is_dir() for mount in mounts}
-        return points | dict.fromkeys((spec.path, *_TEMPORARY.values()), True)
+        return points | dict.fromkeys((spec.path, *_list_temporary(spec).values()), True)
 
     def _add_host_files(self, own_files: list[Mount]) -> None:
         drivers = host_programs.list_driver_files() if self._spec.gpus else []
@@ -232,7 +256,7 @@ class Layout:
     def _add_folders(self, hidden: list[str], cleanup: ExitStack) -> None:
         """Mount the temporary folders and the buyer's, each before those inside it."""
         spec = self._spec
-        writable = [Mount(spec.scratch / name, target) for name, target in _TEMPORARY.items()]
+        writable = [Mount(spec.scratch / x, target) for x, target in _list_temporary(spec).items()]
         for mount in writable:
             mount.source.mkdir()
         writable += [Mount(spec.folder, spec.path), *spec.caches]
@@ -255,7 +279,8 @@ class Layout:
                     target, is_folder, outer, cleanup if outer in writable else None
                 )
             if mount in self._installations:
-                self.options += ["--ro-bind", str(mount.source), target]
+                option = "--bind" if self._installations[mount].is_writable else "--ro-bind"
+                self.options += [option, str(mount.source), target]
             elif mount in spec.caches and target in spec.filled:
                 self._bind_filled(mount)
             elif mount in spec.granted_folders:
@@ -266,7 +291,7 @@ class Layout:
                 self._bind("--bind" if mount in writable else "--ro-bind", mount)
 
     def _require_mount_point(self, target: str, is_folder: bool, installation: Mount) -> None:
-        tree = self._installations[installation]
+        tree = self._installations[installation].tree
         if not has_mount_point(tree, target.removeprefix(installation.target), is_folder):
             detail = f"cannot mount {target!r} within your installation {installation.target!r}"
             raise RunFailed("crashed", f"{detail}; move one of the two")
@@ -305,6 +330,22 @@ def _write(path: Path, content: bytes) -> None:
     path.chmod(0o644)
 
 
+def _list_temporary(spec: Spec) -> dict[str, str]:
+    """The target of each folder in `scratch` that the command can write to."""
+    return _TEMPORARY | {f"scratch-{number}": x for number, x in enumerate(spec.scratch_folders)}
+
+
+def _is_replaced(part: ShownPart, spec: Spec) -> bool:
+    """An environment, an included folder or a granted one takes the place of an installation.
+
+    Writable packages are shown within such a folder, since Julia and R add theirs to conda's.
+    """
+    mounts = _list_mounts(spec)
+    outer = spec.granted_folders if part.is_writable else mounts
+    is_inside = is_within(part.target, spec.path, *(mount.target for mount in outer))
+    return is_inside or any(mount.target == part.target for mount in mounts)
+
+
 def _find_layer(spec: Spec, mount: Mount) -> Layer | None:
     return next((x for x in spec.layers if mount.source.is_relative_to(x.mount.source)), None)
 
@@ -326,6 +367,8 @@ def _check_system(system: BuyerSystem) -> None:
         is_in_the_way = any(is_within(other, path) for other in targets)
         if path not in SYSTEM_FOLDERS[1:] or is_in_the_way or not target or "\0" in target:
             raise RunFailed("crashed", f"a system cannot have a link at {path[:80]!r}")
+    if any(part.is_writable and part.target in (*BASE_PARTS, "/") for part in system.parts):
+        raise RunFailed("crashed", "expected a system of which only packages are writable")
     for target in targets:
         if flaw := find_part_obstacle(target):
             raise RunFailed("crashed", flaw)
@@ -339,7 +382,7 @@ def _check(spec: Spec) -> None:
     if is_system_path(str(spec.scratch.resolve())):
         detail = "the seller's home is in a system folder, which containers can read"
         raise RunFailed("crashed", f"{detail}; move it, for example to /var/lib/econode")
-    targets = [spec.path, *(mount.target for mount in _list_mounts(spec))]
+    targets = [spec.path, *spec.scratch_folders, *(mount.target for mount in _list_mounts(spec))]
     for target in targets:
         # A read-only mount may lie within the home directory, though that is a reserved folder.
         is_in_home = target != spec.path and target.startswith(f"{HOME}/")

@@ -43,6 +43,8 @@ class ShownPart(NamedTuple):
     target: str
     tree: Tree
     source: Path | None
+    is_writable: bool = False
+    """Whether it gets a layer. Parts with the same `tree` share theirs."""
 
 
 class FileSupply(Protocol):
@@ -61,6 +63,8 @@ class BuyerSystem(NamedTuple):
     parts: Sequence[ShownPart]
     links: Mapping[str, str]
     supply: FileSupply | None = None
+    stayed: Sequence[str] = ()
+    """The settings whose opening ends a run."""
 
     @property
     def image_tree(self) -> Tree | None:
@@ -129,6 +133,8 @@ class Spec:
     gpus: Sequence[str] = ()
     caches: Sequence[Mount] = ()
     """Further writable folders, which count towards `disk_bytes`. They may replace /tmp or HOME."""
+    scratch_folders: Sequence[str] = ()
+    """The targets of further empty folders in `scratch`. They may be hostile."""
     is_added_by_node: Callable[[os.stat_result], bool] = lambda _: False
     """Whether the node has added this file after the start, so that it does not count."""
     has_terminal: bool = False

@@ -92,7 +92,7 @@ def _measure_tree(
 ) -> dict[str, float]:
     with open_shop(tree, ["echo", *(["typed"] if "typed" in rows else [])]) as lab:
         home = str(lab.folder / _BUYER)
-        figures = {}
+        figures: dict[str, float] = {}
         for way, row in product(ways, rows):
             command = [sys.executable, "-P", _PROGRAMS, way, home, row, str(seconds)]
             watched = {f"{name}'s node": node.pid for name, node in lab.nodes.items()}

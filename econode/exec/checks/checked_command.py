@@ -180,8 +180,6 @@ def _finish(
         packer.explain_failure([witness.peer for witness in verdict.results])
     report = reporter.finish(report, may_ask=not job.options.is_confirmed)
     if exit_code is None:
-        if not all(witness.peer for witness in verdict.results):
-            packer.explain_difference()
         versions = checks.name_versions(task)
         remedy = f"the output and the files are in {versions}" if versions else ""
         raise Problem(verdict.finding.value, sentence, remedy=remedy)

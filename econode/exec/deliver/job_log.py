@@ -17,6 +17,7 @@ from econode.exec.describe.forms import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
 from econode.exec.link import Link
 from econode.exec.routes import SHOW
+from econode.exec.run.late_system import resume
 from econode.exec.run.ports import Forwarder
 from econode.formats.commands.messages import Outcome
 from econode.problem import Problem
@@ -31,9 +32,13 @@ def _follow(link: Link, job: JobShown, waits: bool) -> Outcome | None:
     display = link.display
     while True:
         command = find_command(link, job)
-        outcome = command.follow(
-            display.write, lambda x: display.print_status(x.phase), waits=waits
-        )
+        with ExitStack() as cleanup:
+            if waits and job.detached and (project := find_project(link, job)):
+                cleanup.enter_context(closing(project))
+                cleanup.enter_context(resume(project.history, shorten(job.id), command, display))
+            outcome = command.follow(
+                display.write, lambda x: display.print_status(x.phase), waits=waits
+            )
         if outcome is None or not outcome.is_withdrawal or job.state != "running":
             return outcome
         job = link.call_patiently(SHOW, prefix=job.id)

@@ -8,7 +8,7 @@ import mmap
 import os
 import re
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
 
 from msgspec.structs import replace
@@ -48,8 +48,12 @@ def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
             yield Extra(ExtraKind.DEPENDENCIES, lock)
 
 
-def pack_caches(scope: Scope) -> Environment:
-    """The files that the agreed lock files need, and the wheels. Raises OSError or Problem."""
+def pack_caches(scope: Scope, can_show: Callable[[bytes], bool]) -> Environment:
+    """The files that the agreed lock files need, and the wheels. Raises OSError or Problem.
+
+    A tool's folder has this machine's path if the seller `can_show` that, since what the tool has
+    built names it.
+    """
     parts = []
     for extra in list_locks(scope.working_folder, scope.root):
         language = languages.find_by_lock(extra.path)
@@ -59,9 +63,15 @@ def pack_caches(scope: Scope) -> Environment:
         files = languages.list_cached(extra.path)
         part = _pack_files(top, files)
         places = language.cache.mounts or _list_own_places(files, scope)
+        variables = dict(language.cache.variables)
+        if home := language.cache.home:
+            if can_show(folder := os.fsencode(home.find())):
+                part = replace(part, scratch_folders=(folder,))
+            variables[home.variable] = home.find() if part.scratch_folders else home.elsewhere
+            places = tuple((x, os.path.join(variables[home.variable], y)) for x, y in places)
         mounts = ((top + b"/" + os.fsencode(x), os.fsencode(target)) for x, target in places)
         used = tuple(mount for mount in mounts if mount[0] in part.entries)
-        parts.append(replace(part, mounts=used, variables=language.cache.variables))
+        parts.append(replace(part, mounts=used, variables=variables))
     return combine([_pack_wheels(scope), *parts])
 
 

@@ -67,6 +67,7 @@ class Environment(msgspec.Struct, frozen=True):
     locations: Mapping[bytes, bytes] = {}
     mounts: tuple[tuple[bytes, bytes], ...] = ()
     variables: Mapping[str, str] = {}
+    scratch_folders: tuple[bytes, ...] = ()
     image: bytes = b""
     """The folder among the `entries` that holds an image's tree."""
     entry_point: tuple[str, ...] = ()
@@ -88,6 +89,7 @@ def combine(parts: Sequence[Environment]) -> Environment:
         "entries": {path: entry for x in parts for path, entry in x.entries.items()},
         "locations": {path: location for x in parts for path, location in x.locations.items()},
         "mounts": tuple(dict.fromkeys(mount for x in parts for mount in x.mounts)),
+        "scratch_folders": tuple(dict.fromkeys(y for x in parts for y in x.scratch_folders)),
         "variables": {name: value for x in reversed(parts) for name, value in x.variables.items()},
     }
     return Environment(**single | merged)

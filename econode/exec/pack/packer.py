@@ -1,6 +1,6 @@
 """Packs a job's project and environments, as far as the user agrees to send them."""
 
-import threading
+import os
 from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from functools import partial
 from typing import TYPE_CHECKING
@@ -18,6 +18,7 @@ from econode.exec.pack.environment import Environment, SystemFiles, combine, pac
 from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.pack.question import Question
+from econode.exec.pack.staying_packages import vet_sellers_system
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import note_size
@@ -26,15 +27,18 @@ from econode.folders.baseline import GitView, list_unfetched, note_abandoned
 from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.history import History
 from econode.folders.scanning import VetSizes
-from econode.folders.scope import Extra, ExtraKind, Scope
+from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment, pack
+from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.messages import Done, Forget
+from econode.formats.commands.revisions import REVISION_OF_OWN_FOLDERS
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
 from econode.text.wording import flag
 
 if TYPE_CHECKING:
     from econode.exec.pack.system_bundle import SystemBundle
+    from econode.exec.pack.system_supply import Supplier
 
 
 class Packer:
@@ -58,8 +62,8 @@ class Packer:
         self._placer = placer
         self.parcels: dict[str, Parcel] = {}
         """The newest of each seller. Without a lock, an entry is only ever replaced as a whole."""
-        self._supplies: dict[str, threading.Event] = {}
-        """The event that ends the supply, for each seller that gets files on demand."""
+        self.suppliers: dict[str, Supplier] = {}
+        """One for each seller that gets files on demand."""
         self._early: EarlyUpload | None = None
         self._has_new_seller = False
         """Whether an early upload has recorded a seller that the project had not gone to."""
@@ -79,7 +83,7 @@ class Packer:
         if self._system is None:
             from econode.exec.pack.system_bundle import SystemBundle  # slow to import
 
-            self._system = SystemBundle(self._display)
+            self._system = SystemBundle(self._display, self._consent.widest_root)
         return self._system
 
     # --- packing ----------------------------------------------------------------------------------
@@ -205,13 +209,28 @@ class Packer:
         yield Environment(tools=packages.describe_tools(candidate.target))
         agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
         yield pack_packages(self._job, captured, agreed)
-        yield dependencies.pack_caches(scope)
+        yield dependencies.pack_caches(scope, partial(self._can_show, scope, candidate))
         if self._placer.image is not None:
             from econode.exec.pack.image import pack_image  # slow to import
 
             yield pack_image(self._options, self._display, self._placer.image, candidate)
         if candidate.system is not None:
             yield self._open_system().pack(candidate.system)
+        elif self._placer.image is None:
+            libraries = self._placer.system.libraries
+            vet_sellers_system(libraries, candidate, self._consent, self._display)
+
+    def _can_show(self, scope: Scope, candidate: Candidate, folder: bytes) -> bool:
+        """Whether an empty folder can stand at this path, without covering anything that goes."""
+        if self._options.image or candidate.terms.revision < REVISION_OF_OWN_FOLDERS:
+            return False
+        taken = [scope.root, *scope.list_outside_includes()]
+        installations = candidate.system.installations if candidate.system else ()
+        return not (
+            find_mount_obstacle(os.fsdecode(folder))
+            or any(is_within(path, folder) or is_within(folder, path) for path in taken)
+            or any(is_within(folder, *part.targets) for part in installations)
+        )
 
     def _abandon_lost_jobs(self, history: History) -> None:
         """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""
@@ -364,21 +383,16 @@ class Packer:
 
         if files.whole_copy_reason:
             system_supply.send_whole_copy(seller, files, self._display)
-        elif seller.peer not in self._supplies:
-            supplier = system_supply.Supplier(seller, files.parts, self._display)
-            self._supplies[seller.peer] = supplier.start()
+        elif seller.peer not in self.suppliers:
+            self.suppliers[seller.peer] = system_supply.Supplier(seller, files.parts, self._display)
+            self.suppliers[seller.peer].start()
 
     def stop_supplying(self) -> None:
         """End the sellers' access to a system or image, since their runs are over."""
-        while self._supplies:
-            self._supplies.popitem()[1].set()
+        while self.suppliers:
+            self.suppliers.popitem()[1].stop()
 
     # --- hints ------------------------------------------------------------------------------------
-
-    def explain_difference(self) -> None:
-        """Say why a run on this machine may differ from one in a copy of its system."""
-        for line in self._system.explain_difference() if self._system else ():
-            self._display.print_status(line)
 
     def explain_failure(self, peers: Collection[str], output: bytes = b"") -> None:
         """Say how the system in which a command has failed at these sellers differs from home's."""

@@ -99,7 +99,7 @@ class Question:
     def _describe_system(self, lead: Text) -> None:
         from econode.exec.pack.system_offer import describe_offer  # slow to import
 
-        for line in describe_offer(self._open_uses, lead):
+        for line in describe_offer(self._open_uses, self._consent.widest_root, lead):
             self._display.print_status(line)
 
     def _answer_system(self, is_agreed: bool) -> None:

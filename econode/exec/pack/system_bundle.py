@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from econode.exec.display import Display, Meter
 from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
+from econode.exec.pack.staying_packages import vet_own_system
 from econode.exec.path_names import join_few
 from econode.exec.place.system_choice import SystemUse
 from econode.folders.scope import is_within
@@ -24,8 +25,9 @@ from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
 from econode.system.barriers import find_closed_folder
 from econode.system.listings import PartCache, Summary
-from econode.system.parts import Part, list_base_parts, list_root_links
+from econode.system.parts import Part, PartKind, list_base_parts, list_root_links
 from econode.system.reading import ListedPart
+from econode.system.settings import choose_settings
 from econode.text.wording import Text, flag
 
 _EARLY_CHECK_SECONDS = 5.0
@@ -38,8 +40,9 @@ class SystemBundle:
     Each part is listed once for a job, so all of its sellers get the same version.
     """
 
-    def __init__(self, display: Display) -> None:
+    def __init__(self, display: Display, project: bytes) -> None:
         self._display = display
+        self._project = project
         self._caches = {part: PartCache(part) for part in list_base_parts()}
         self._listed: dict[Part, ListedPart] = {}
         self._checked_s = time.monotonic()
@@ -53,30 +56,55 @@ class SystemBundle:
     def pack(self, use: SystemUse) -> Environment:
         assert not use.list_open()
         self._name_new_installations(use)
-        wanted = [*list_base_parts(), *use.installations]
+        settings = choose_settings(self._project, use.has_own_settings)
+        wanted = [*list_base_parts(settings), *use.installations]
         self._list(wanted)
+        vet_own_system(use.found.libraries, partial(self._list_staying, use), self._display)
         listed = [self._listed[part] for part in wanted if self._listed[part].summary.recipe]
         reason = use.whole_copy_reason
         listings = []
         parts = []
+        writable = []
         for number, each in enumerate(listed):
             path = b"%b/%d" % (LISTINGS_FOLDER, number)
             location = bytes(each.cache.locate(each.summary))
             listings.append((Entry(path, Kind.FILE, each.summary.recipe, 0o644), location))
             targets = use.found.list_targets(each.cache.part)
             parts += [SystemPart(target, each.summary.recipe) for target in targets]
+            writable += targets if each.cache.part.kind.is_of_tool else []
         if len(parts) > SYSTEM_PARTS_MAX:
             detail = f"expected at most {SYSTEM_PARTS_MAX} installations, got {len(parts)}"
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
         variables = use.found.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
-        self._check_programs(wanted, use, search_path.split(b":"))
+        self._check_programs(wanted, use, use.found.list_before_system())
+        stayed = tuple(b"/etc/" + path for path in self._listed[settings].summary.stayed)
+        if stayed and not use.is_watched:
+            self._display.print_status_once(
+                f"{use.name} has release 0.7.0, and so runs the command without the settings that"
+                f" stay here, which may change its result: "
+                + join_few(list(map(os.fsdecode, stayed)))
+            )
+        links = list_root_links()
         return replace(
             make_files_part(listings),
             variables=variables,
-            system=System(tuple(parts), list_root_links(), search_path, not reason),
+            system=System(tuple(parts), links, search_path, not reason, tuple(writable), stayed),
             system_files=SystemFiles(listed, "your system", reason, use.bid),
         )
+
+    def _list_staying(self, use: SystemUse, folder: bytes) -> list[bytes] | None:
+        """The paths within a folder that do not go; None if nothing of it does."""
+        real = os.path.realpath(folder)
+        whole = (x for x in use.installations if x.kind is not PartKind.PROGRAMS)
+        if (part := max((x for x in whole if is_within(real, x.top)), default=None)) is None:
+            return None
+        summary = self._listed[part].summary
+        names = (*summary.withheld, *summary.private, *summary.ignored)
+        paths = [(part.top + b"/" + name).rstrip(b"/") for name in names]
+        if is_within(real, *paths):
+            return None
+        return [os.path.relpath(path, real) for path in paths if is_within(path, real)]
 
     def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
         """If a program of an installation stays, the PATH may lead to another of its name."""
@@ -88,7 +116,7 @@ class SystemBundle:
                     raise _explain_staying(needed, path, name, summary)
                 self._name_shadowed(path, folders)
         for folder in use.found.list_unusable():
-            self._name_shadowed(folder, [folder])
+            self._name_shadowed(folder, folders)
 
     def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
         if names := _list_shadowed(path, folders):
@@ -135,24 +163,15 @@ class SystemBundle:
     def _make_meter(self, top: str, total: int) -> Callable[[int], None]:
         return Meter(self._display, f"listing {top}, once:", total).add
 
-    def explain_difference(self) -> Iterator[Text]:
-        """Name the edited settings, which only a run on this machine has."""
-        from econode.exec.pack.system_offer import list_staying, name_few
-
-        summaries = {part: listed.summary for part, listed in self._listed.items()}
-        if edited := list_staying(summaries, "edited"):
-            yield "this machine has edited settings that the partner lacks: " + name_few(edited)
-
     def explain_failure(self, output: bytes) -> Iterator[Text]:
         """Name the files of the system that have stayed here, if a failed command may need one."""
         from econode.exec.pack.system_offer import list_staying, name_few
 
-        summaries = {part: listed.summary for part, listed in self._listed.items()}
-        staying = list_staying(summaries, "edited") + list_staying(summaries, "withheld")
+        summaries = {x: y.summary for x, y in self._listed.items() if not x.kind.is_settings}
+        staying = list_staying(summaries, "withheld")
         if named := [path for path in staying if os.path.basename(path) in output]:
             yield (
-                "the output names files of your system that stayed here, as edited settings or"
-                " supposed secrets: "
+                "the output names files of your system that stayed here, as supposed secrets: "
                 + name_few(named)
                 + f". To send one, put !NAME into a file {IGNORE_FILE} beside it"
             )
@@ -178,7 +197,7 @@ def _explain_staying(program: bytes, path: bytes, name: bytes, summary: Summary)
 
 
 def _list_shadowed(path: bytes, folders: list[bytes]) -> list[str]:
-    """The programs at or below a path that are on the PATH, and that /usr/bin has too."""
+    """The programs at or below a path that are in these `folders`, and that /usr/bin has too."""
     names = [os.path.basename(path)] if os.path.dirname(path) in folders else []
     for folder in folders:
         if is_within(folder, path):

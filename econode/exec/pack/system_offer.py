@@ -7,11 +7,12 @@ from typing import TYPE_CHECKING
 from econode.exec.display import format_bytes
 from econode.exec.path_names import list_few
 from econode.exec.place.auction import USUAL_BYTES_PER_SECOND
-from econode.exec.place.system_answers import BASE
+from econode.exec.place.system_answers import BASE, OWN_SETTINGS
 from econode.schemas.commands import CommandBid
 from econode.system.listings import PartCache, Summary
 from econode.system.packages import Packages
 from econode.system.parts import Part, list_base_parts
+from econode.system.settings import choose_settings
 from econode.text.quantities import format_count
 from econode.text.wording import Message, Text, flag
 
@@ -36,11 +37,11 @@ def name_few(paths: Sequence[bytes]) -> Message:
 
 
 def list_staying(summaries: Mapping[Part, Summary], field: str) -> list[bytes]:
-    """The absolute paths in one field of the summaries: `edited`, `withheld` or `private`."""
+    """The absolute paths in one field of the summaries: `own`, `withheld` or `private`."""
     return [part.top + b"/" + x for part in summaries for x in getattr(summaries[part], field)]
 
 
-def describe_offer(uses: Sequence["SystemUse"], lead: Text) -> Iterator[Text]:
+def describe_offer(uses: Sequence["SystemUse"], project: bytes, lead: Text) -> Iterator[Text]:
     """The lines about all that is open at these sellers. `lead` precedes each part.
 
     Raises OSError.
@@ -53,21 +54,23 @@ def describe_offer(uses: Sequence["SystemUse"], lead: Text) -> Iterator[Text]:
     if base:
         files, size = (sum(getattr(summaries[x], y) for x in base) for y in ("files", "size"))
         line = lead + "your system: /usr, and its packages' unmodified settings"
-        line += f" ({files:,} files, {format_bytes(size)})"
-        if edited := list_staying(summaries, "edited"):
-            line += f". {format_count(len(edited), 'edited file')} will stay: " + name_few(edited)
-        yield line
-    if installations:
-        names = ", ".join(
-            f"{os.fsdecode(part.name)} ({format_bytes(summaries[part].size)})"
+        yield line + f" ({files:,} files, {format_bytes(size)})"
+    if OWN_SETTINGS in open_paths:
+        settings = choose_settings(project, has_consent=True)
+        own = list_staying({settings: PartCache(settings).measure(packages)}, "own")
+        line = lead + "the settings that you edit or add in /etc, without supposed secrets"
+        yield line + ": " + name_few(own) if own else line
+    for subject, is_of_tool in (("programs", False), ("own packages", True)):
+        if names := ", ".join(
+            f"{os.fsdecode(part.name.rstrip(b'/'))} ({format_bytes(summaries[part].size)})"
             for part in sorted(installations)
-        )
-        yield lead + f"your programs in {names}, without supposed secrets"
+            if part.kind.is_of_tool == is_of_tool
+        ):
+            yield lead + f"your {subject} in {names}, without supposed secrets"
     total = sum(summary.size for summary in summaries.values())
     for use in uses:
         time = estimate_time(total, use.bid)
         travel = f"each file travels when it is first used; all of them would take {time}"
         if use.whole_copy_reason:
             travel = f"the whole copy goes first, as {use.whole_copy_reason}. It takes {time}"
-        yield f"{use.name} can fetch any of that while a job of yours is there, and keep it"
-        yield travel
+        yield f"{use.name} can fetch and keep any of that while a job of yours is there; {travel}"

@@ -2,8 +2,9 @@
 
 import os
 import threading
+import time
 from collections import deque
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
@@ -38,6 +39,7 @@ _DEMAND_BATCH_BYTES = 2 * BLOCK_BYTES
 """Smaller than other batches, since a file for which a run waits cannot overtake one."""
 _DEMAND_LEVEL = 6
 _RETRY_SECONDS = 1.0
+_QUIET_SECONDS = 1.0
 
 
 class _Piece(NamedTuple):
@@ -88,25 +90,50 @@ def _read_batch(batch: Iterable[_Piece]) -> tuple[list[Block], list[_Piece]]:
 
 
 def send_whole_copy(seller: Seller, files: SystemFiles, display: Display) -> None:
-    """Return once the seller has stored every file. Raises Problem or OSError."""
-    for round_ in range(_ROUNDS_MAX):
-        if not (pieces := deque(_list_lacking(seller, files, display))):
-            return
-        size = sum(piece.size for piece in pieces)
-        if not round_:
-            from econode.exec.pack.system_offer import estimate_time
+    """Send all before the start, and say why. Raises Problem or OSError."""
+    is_announced = False
 
+    def make_meter(size: int) -> Meter:
+        from econode.exec.pack.system_offer import estimate_time
+
+        nonlocal is_announced
+        if not is_announced:
             display.print_status(
                 f"{seller.name} needs all of {files.subject} before the start, as"
                 f" {files.whole_copy_reason}. It lacks {format_bytes(size)}, which takes"
                 f" {estimate_time(size, files.bid)}"
             )
-        meter = Meter(display, f"sending {files.subject}:", size)
+        is_announced = True
+        return Meter(display, f"sending {files.subject}:", size)
+
+    send_lacking(seller, files.parts, display, make_meter)
+
+
+def send_lacking(
+    seller: Seller,
+    parts: Sequence[ServedPart],
+    display: Display,
+    make_meter: Callable[[int], Meter],
+    give_way: Callable[[], None] = lambda: None,
+) -> None:
+    """Return once the seller has stored every file. Raises Problem or OSError.
+
+    `give_way` is called before each request, and may wait or raise.
+    """
+
+    def make_supply(batch: list[_Piece]) -> Supply:
+        give_way()
+        return _make_supply(batch)
+
+    for _ in range(_ROUNDS_MAX):
+        if not (pieces := deque(_list_lacking(seller, parts, display, give_way))):
+            return
+        meter = make_meter(sum(piece.size for piece in pieces))
         batches = list(iter(lambda: _take_batch(pieces, BATCH_BYTES), []))
-        responses = seller.ask_all(transfer.compress_all(map(_make_supply, batches)), Done)
+        responses = seller.ask_all(transfer.compress_all(map(make_supply, batches)), Done)
         for batch, _ in zip(batches, responses, strict=True):
             meter.add(sum(piece.size for piece in batch))
-    raise seller.make_problem(f"it has not kept the files of {files.subject}")
+    raise seller.make_problem("it has not kept the files that it was sent")
 
 
 def _make_supply(batch: list[_Piece]) -> Supply:
@@ -121,10 +148,12 @@ def _make_supply(batch: list[_Piece]) -> Supply:
     return Supply(blocks)
 
 
-def _list_lacking(seller: Seller, files: SystemFiles, display: Display) -> Iterator[_Piece]:
-    parts = files.parts
+def _list_lacking(
+    seller: Seller, parts: Sequence[ServedPart], display: Display, give_way: Callable[[], None]
+) -> Iterator[_Piece]:
     display.restart_progress()
     while parts:
+        give_way()
         requests = (Stock(SystemPart(x.target, x.recipe)) for x in parts)
         responses = list(seller.ask_all(map(messages.encode, requests), Stocked))
         for part, response in zip(parts, responses, strict=True):
@@ -132,7 +161,7 @@ def _list_lacking(seller: Seller, files: SystemFiles, display: Display) -> Itera
                 if is_lacking:
                     yield from _list_pieces(part, index)
         if parts := [x for x, y in zip(parts, responses, strict=True) if y.is_comparing]:
-            display.show_progress(f"{seller.name} compares {files.subject} with its own system")
+            display.show_progress(f"{seller.name} looks for the files in its own system")
 
 
 # --- files on demand ------------------------------------------------------------------------------
@@ -146,7 +175,9 @@ class Supplier:
     """
 
     def __init__(self, seller: Seller, parts: Sequence[ServedPart], display: Display) -> None:
-        self._seller = replace(seller, on_unreachable=lambda _: self._check_stop())
+        self.seller = replace(seller, on_unreachable=lambda _: self._check_stop())
+        self.parts = parts
+        self._needed_at_s = time.monotonic()
         self._parts = {part.id: part for part in parts}
         self._display = display
         self._stop = threading.Event()
@@ -157,20 +188,28 @@ class Supplier:
         """For each file that is queued or under way, the number of its unconfirmed blocks."""
         self._has_senders = False
 
-    def start(self) -> threading.Event:
-        """Returns the event that ends the supply."""
+    def start(self) -> None:
         start_thread(self._keep_asking)
-        return self._stop
+
+    def stop(self) -> None:
+        self._stop.set()
+
+    def give_way(self) -> None:
+        """Wait until no run has missed a file for a while. Raises Problem once stopped."""
+        while self._needed or time.monotonic() < self._needed_at_s + _QUIET_SECONDS:
+            self._stop.wait(_QUIET_SECONDS / 10)
+            self._check_stop()
+        self._check_stop()
 
     def _check_stop(self) -> None:
         if self._stop.is_set():
-            raise self._seller.make_problem("the job has ended")
+            raise self.seller.make_problem("the job has ended")
 
     def _keep_asking(self) -> None:
         number = 0
         while not self._stop.is_set():
             try:
-                reads = self._seller.ask(AwaitReads(number), Reads)
+                reads = self.seller.ask(AwaitReads(number), Reads)
                 self._queue(reads)
                 number = reads.number
             except (Problem, OSError) as error:
@@ -185,6 +224,8 @@ class Supplier:
 
     def _queue(self, reads: Reads) -> None:
         with self._changed:
+            if reads.needed:
+                self._needed_at_s = time.monotonic()
             if urgent := self._unsent.keys() & reads.needed:
                 self._needed.extend(x for x in self._likely if x.file in urgent)
                 self._likely = deque(x for x in self._likely if x.file not in urgent)
@@ -218,7 +259,7 @@ class Supplier:
         request = messages.encode(Supply(blocks, tuple(x.file for x in changed)), _DEMAND_LEVEL)
         try:
             self._check_stop()
-            next(self._seller.ask_all([request], Done))
+            next(self.seller.ask_all([request], Done))
         finally:
             with self._changed:
                 for piece in batch:

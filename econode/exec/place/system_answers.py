@@ -17,6 +17,8 @@ from econode.text.wording import Text, flag
 
 BASE = b"/"
 """Stands for the base system, where an installation has its `Part.name`."""
+OWN_SETTINGS = b"/etc/*"
+"""Stands for the files there that the owner has edited or added."""
 _ADVICE_TOPIC = "job system advice"
 _FAILED = b"failed"
 _YES = b"yes"
@@ -62,7 +64,7 @@ class Advice(msgspec.Struct, frozen=True):
                 history.put(name_topic(seller), {_FAILED: b""})
         if self.is_for_token:
             return "the owner can let it run in this machine's system, by `econode exec --system`"
-        effect = " runs it in a copy of your own system, with your programs and libraries"
+        effect = " runs it in a copy of your own system, with your programs and packages"
         return flag("--system") + effect
 
     def explain_failure(self) -> Text:

@@ -11,12 +11,14 @@ from typing import TYPE_CHECKING, NamedTuple
 from econode.environments.choosing import Choice, choose, find_program
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
-from econode.exec.place.system_answers import BASE, read_answers, record_answer
-from econode.exec.place.vetting import Objection, explain_whole_copy
+from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers, record_answer
+from econode.exec.place.vetting import Objection, explain_whole_system
 from econode.formats.commands.messages import Done
+from econode.formats.commands.revisions import REVISION_OF_OWN_FOLDERS
 from econode.machine.platforms import MACHINE
 from econode.project.filtering import is_environment
 from econode.schemas.commands import CommandBid
+from econode.system.own_packages import Library, find_libraries
 from econode.text.wording import Text, flag
 
 if TYPE_CHECKING:
@@ -35,17 +37,22 @@ class SystemUse:
     answers: dict[bytes, bool]
     found: "Installations"
     """All installations of this machine that the job might use."""
+    has_own_settings: bool
+    is_watched: bool
+    """Whether the seller ends a run that opens a setting which has stayed."""
     installations: list["Part"] = field(default_factory=list)
     programs: set[bytes] = field(default_factory=set)
     """The real paths of the command's program and of its Python."""
 
     def list_unasked(self) -> list[bytes]:
         """The installations that stay only because nobody could be asked."""
-        return [part.top for part in self.found.list_parts() if part.name not in self.answers]
+        parts = self.found.list_parts()
+        return [x.top for x in parts if x.name not in self.answers and not x.kind.is_of_tool]
 
     def list_open(self) -> list[bytes]:
         """The paths that the user has not agreed to yet."""
-        paths = (BASE, *(part.name for part in self.installations))
+        paths = [BASE, *(part.name for part in self.installations)]
+        paths += [OWN_SETTINGS] if self.has_own_settings else []
         return [path for path in paths if not self.answers.get(path)]
 
 
@@ -79,7 +86,14 @@ class SystemChooser:
     def installations(self) -> "Installations":
         from econode.system.installations import Installations  # most commands need none
 
-        return Installations(self._variables, self._root)
+        return Installations(self._variables, self._root, self.libraries)
+
+    @cached_property
+    def libraries(self) -> list[Library]:
+        """The user's own packages for the tools that the job uses."""
+        root, folder = map(os.fsdecode, (self._root, self._consent.working_folder))
+        warn = self._display.print_status_once
+        return find_libraries(self._options.argv, root, folder, self._variables, warn)
 
     def is_likely(self) -> bool:
         """Whether the system will probably go, before any seller is chosen."""
@@ -106,7 +120,7 @@ class SystemChooser:
                 raise seller.make_problem(objection.reason, remedy)
             return SystemChoice()
         stored = read_answers(self._consent.project, bid.peer)
-        reason = explain_whole_copy(self._options, terms)
+        reason = explain_whole_system(self._options, terms)
         if not (self.is_typed or stored.by_path.get(BASE)):
             if is_asked_for and self._consent.token:
                 remedy = "the owner can agree, by running `econode exec --system` in this project"
@@ -114,9 +128,14 @@ class SystemChooser:
             if BASE in stored.by_path or not self._is_in_system(program, None):
                 return SystemChoice()
             is_worthwhile = self.may_ask and not self._is_plain_script()
-            if not (is_worthwhile and (not reason or stored.has_failed or seller_lacks())):
+            is_needed = not reason or stored.has_failed
+            if not (is_worthwhile and (is_needed or self.libraries or seller_lacks())):
                 return SystemChoice(is_advised=True)
-        use = SystemUse(bid, seller.name, reason, stored.by_path, self.installations)
+        has_settings = self.is_typed or stored.by_path.get(OWN_SETTINGS, self.may_ask)
+        is_watched = terms.revision >= REVISION_OF_OWN_FOLDERS
+        use = SystemUse(
+            bid, seller.name, reason, stored.by_path, self.installations, has_settings, is_watched
+        )
         return SystemChoice(use if self._has_program(use, program) else None)
 
     def has_python(self, use: SystemUse, description: bytes) -> bool:

@@ -7,7 +7,7 @@ from typing import NamedTuple
 from econode.exec.describe.options import Options
 from econode.exec.display import format_bytes
 from econode.formats.commands.messages import Done
-from econode.formats.commands.revisions import REVISION_MIN, TOO_OLD
+from econode.formats.commands.revisions import REVISION_MIN, REVISION_OF_OWN_FOLDERS, TOO_OLD
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
@@ -103,8 +103,16 @@ def find_obstacle(bid: CommandBid, cores: int | None, memory_bytes: int) -> str:
 
 
 def explain_whole_copy(options: Options, terms: Done) -> str:
-    """Why all of a system or image must go before the start; empty if it need not."""
+    """Why all of an image must go before the start; empty if it need not."""
     return "the job is detached" if options.is_detached else terms.fuse_obstacle
+
+
+def explain_whole_system(options: Options, terms: Done) -> str:
+    """Likewise for a system. A detached command that can begin at once gets the rest meanwhile."""
+    is_alone = options.each is None and not (options.after or options.idle_s)
+    if is_alone and terms.revision >= REVISION_OF_OWN_FOLDERS:
+        return terms.fuse_obstacle
+    return explain_whole_copy(options, terms)
 
 
 def read_target(machine: str, response: Done) -> Target:

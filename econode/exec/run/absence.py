@@ -1,6 +1,6 @@
 """Arranges the payment of a detached job, so that the user's machine may be off."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from econode.exec import routes
 from econode.exec.job import OpenJob
@@ -11,8 +11,16 @@ from econode.problem import Problem
 from econode.text.quantities import DAY_MS, format_count
 
 
-def arrange_absence(job: OpenJob, parcels: Sequence[Parcel], may_be_off: bool) -> None:
-    """Cover a detached job, say for how long, and print its id."""
+def arrange_absence(
+    job: OpenJob,
+    parcels: Sequence[Parcel],
+    may_be_off: bool,
+    send_rest: Callable[[], bool] = lambda: True,
+) -> None:
+    """Cover a detached job, print its id, and say for how long the user may be away.
+
+    `send_rest` returns once the job needs this machine no more; False if it has ended.
+    """
     link, display, short_id = job.link, job.display, job.short_id
     history = parcels[0].shipment.project.history
     note_unfetched(history, short_id)
@@ -23,11 +31,14 @@ def arrange_absence(job: OpenJob, parcels: Sequence[Parcel], may_be_off: bool) -
             cover += ", within its budget"
     except Problem as problem:  # the job goes on, so the user needs its id
         cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
-    when = "now" if may_be_off else "until then, and once this job has begun"
-    display.print_status(f"this machine may be off {when}; {cover}")
-    display.print_status(f"later: `econode job logs {short_id}`, `econode job fetch {short_id}`")
     display.note_state(None, is_running=True)
     display.announce_detached(link.job)
+    when = "now" if may_be_off else "until then, and once this job has begun"
+    if send_rest():
+        display.print_status(f"this machine may be off {when}; {cover}")
+    else:
+        display.print_status("the job has ended already, and this machine may be off now")
+    display.print_status(f"later: `econode job logs {short_id}`, `econode job fetch {short_id}`")
 
 
 def _describe_cover(lasts_ms: int | None) -> str:

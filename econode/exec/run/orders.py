@@ -82,6 +82,7 @@ def make_order(
         revision=REVISION,
         working_folder=site.working_folder,
         mounts=environment.mounts,
+        scratch_folders=environment.scratch_folders,
         programs=os.fsencode(site.git_programs),
         image=environment.image,
         entry_point=tuple(map(os.fsencode, environment.entry_point)),

@@ -163,6 +163,8 @@ class Order(msgspec.Struct, frozen=True, kw_only=True):
     """The user that an image's command runs as."""
     is_detached: bool = False
     """Whether nobody attends the run, so that it may begin anew after its seller's restart."""
+    scratch_folders: Annotated[tuple[bytes, ...], msgspec.Meta(max_length=8)] = ()
+    """Further paths at which the command finds an empty, writable folder that is discarded."""
 
     @property
     def is_whole_job(self) -> bool:

@@ -13,6 +13,7 @@ from econode.formats.commands.manifest import CHUNK_BYTES_MAX, ENTRIES_MAX, KEY_
 
 BLOCK_BYTES = CHUNK_BYTES_MAX
 SYSTEM_PARTS_MAX = 200
+STAYED_MAX = 4_096
 SYSTEM_FILE_BYTES_MAX = 64 << 30
 READS_AT_ONCE = 4_096
 LISTINGS_FOLDER = b".system"
@@ -40,6 +41,8 @@ class System(msgspec.Struct, frozen=True):
     """`links` are those in the root folder, such as /bin. `search_path` is the system's PATH.
 
     If it `is_attended`, the buyer supplies files as they are read. Otherwise it has sent all.
+    The parts at the `writable` targets get a layer that is discarded. A run ends once it opens one
+    of the settings that have `stayed` with the buyer.
     """
 
     parts: Annotated[
@@ -48,6 +51,8 @@ class System(msgspec.Struct, frozen=True):
     links: Annotated[tuple[tuple[_Path, _Path], ...], msgspec.Meta(max_length=16)] = ()
     search_path: Annotated[bytes, msgspec.Meta(max_length=32_768)] = b""
     is_attended: bool = False
+    writable: Annotated[tuple[_Path, ...], msgspec.Meta(max_length=SYSTEM_PARTS_MAX)] = ()
+    stayed: Annotated[tuple[_Path, ...], msgspec.Meta(max_length=STAYED_MAX)] = ()
 
 
 class ListedFile(msgspec.Struct, frozen=True, array_like=True):

@@ -109,7 +109,7 @@ def test_yarns_archives_go_to_their_own_paths_with_the_map(tmp_path):
     write_files(trip.home, files | {"yarn.lock": "x", ".pnp.cjs": places, unplugged: "x"})
     assert trip.list_sent() == ["yarn.lock"]
     assert trip.list_sent(include="yarn.lock") == [".pnp.cjs", unplugged, "yarn.lock"]
-    environment = pack_caches(trip.job.shipment.scope)
+    environment = pack_caches(trip.job.shipment.scope, lambda _: True)
     cache = trip.home.with_name("berry") / "cache"
     assert list(environment.locations.values()) == [bytes(cache / name)]
     assert [target for _, target in environment.mounts] == [bytes(cache)]

@@ -77,7 +77,7 @@ def install(folder, name, files, **more):
 
 def pack_wheels(trip, **options):
     trip.send(**options)
-    environment = pack_caches(trip.job.shipment.scope)
+    environment = pack_caches(trip.job.shipment.scope, lambda _: True)
     assert ("PIP_NO_INDEX" in environment.variables) == bool(environment.locations)
     return [os.path.basename(path).decode() for path in environment.locations]
 

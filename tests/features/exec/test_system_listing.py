@@ -121,18 +121,20 @@ def test_a_seller_that_asks_for_everything_gets_no_secret(root, monkeypatch):
     (root / "usr/lib/folder").symlink_to(root / "home/ann")
     seller = GreedySeller(parts)
     monkeypatch.setattr("econode.exec.pack.system_supply.replace", lambda seller, **_: seller)
-    stop = Supplier(seller, parts, None).start()
+    supplier = Supplier(seller, parts, None)
+    supplier.start()
     listed = sum(bool(entry.recipe) for part in parts for entry in part.entries)
     wait_until(
         lambda: sum(len(x.blocks) + len(x.changed) for x in seller.supplies) == listed, "all", 30
     )
-    stop.set()
+    supplier.stop()
     seller.has_all.set()
     got = {block.data.decode() for supply in seller.supplies for block in supply.blocks}
     assert got == {*public.values(), status}
     assert sum(len(supply.changed) for supply in seller.supplies) == len(late)
-    assert parts[1].summary.edited == [b"edited.conf"]
-    assert list_names(parts[1], Kind.LINK) == {"mtab"}
+    assert parts[1].summary.stayed == [b"edited.conf", b"to-file"]
+    links = {x.content for x in parts[1].entries if x.kind is Kind.LINK}
+    assert links == {b"/proc/self/mounts", b"/run/container/stayed/0", b"/run/container/stayed/1"}
 
 
 def test_a_librarys_code_goes_and_the_owner_can_send_more(root, monkeypatch):
@@ -244,7 +246,7 @@ def test_only_a_packages_unmodified_settings_go(root, manager, monkeypatch):
         write(root, {"bin/rpm": f"{SCRIPT}echo ' /etc'\n{answer}", "var/lib/rpm/a": ""}, 0o755)
         monkeypatch.setattr(os, "defpath", str(root / "bin"))
     part = list_part(root, "etc", PartKind.SETTINGS)
-    assert (list_names(part), part.summary.edited) == ({"a b/same"}, [b"edited"])
+    assert (list_names(part), part.summary.stayed) == ({"a b/same"}, [b"edited", b"own"])
 
 
 CHANGES = {

@@ -16,6 +16,7 @@ from subprocess import DEVNULL, PIPE
 import pytest
 
 from devnet.bench.jobs.lab import Lab
+from econode.exec.place.system_answers import BASE, record_answer
 from node.containers.bubblewrap_path import find_bubblewrap
 from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.containers.systems import require_fuse
@@ -26,6 +27,11 @@ ECONODE = str(Path(sys.executable).with_name("econode"))
 GREET = "#!/bin/sh\ncat /usr/share/greet/words /etc/tool.conf\n"
 GREETING = "hello\ncolour = blue\n"
 HIDE_FUSE = 'mount --bind /dev/null /dev/fuse && exec "$@"'
+RSCRIPT = """#!/bin/sh
+IFS=:; for library in ${R_LIBS:-$HOME/R/library} /usr/lib/R/library; do
+    case $1 in -*) echo econode-folder=$library ;; *) cat $library/$1/version && exit ;; esac
+done
+"""
 GATED = "echo begun; read _; cat /usr/share/late/{} || echo absent"
 
 
@@ -111,18 +117,125 @@ def test_a_file_travels_when_it_is_read_and_a_replaced_one_travels_again(user):
     assert "--system" not in user.exec("--no-system", "cat", "/usr/share/a/read", code=1)[1]
 
 
-def test_a_detached_job_has_the_whole_copy_once_and_later_only_changes(user):
+def test_a_detached_job_starts_at_once_and_the_rest_follows(user):
     unread = user.add_file("/usr/share/b/unread")
-    job, errors = user.exec("--system", "--detach", "sh", "-c", "sleep 1; greet >said.txt")
-    assert "needs all of your system before the start, as the job is detached" in errors
+    job, errors = user.exec("--system", "--detach", "sh", "-c", "greet >said.txt; sleep 600")
+    assert re.search(r"the rest of your system follows .* --no-system", errors)
+    assert errors.index("the rest of") < errors.index("this machine may be off now")
     assert user.count_copies(unread) == 1
+    user.run(ECONODE, "job", "cancel", job.strip())
+    job, errors = user.exec("--detach", "sh", "-c", "sleep 1; greet >said.txt")
+    assert "the rest of" not in errors
     added = user.add_file("/usr/share/b/added")
     script = "cat said.txt /usr/share/b/added"
     follower, errors = user.exec("--detach", "--after", job.strip(), "sh", "-c", script)
     assert f"It lacks {len(added) / 1_000:.1f} kB, which takes less than a minute" in errors
     assert user.run(ECONODE, "job", "logs", "-f", follower.strip())[0] == GREETING + added
-    assert user.count_copies(unread) == 1
-    assert "It lacks" not in user.exec("--detach", "true")[1]
+
+
+def test_a_detached_job_that_lacks_a_file_is_frozen_unpaid_until_its_log_is_followed(user):
+    text = user.add_file("/usr/share/frozen/table")
+    script = "sleep 2; cat /usr/share/frozen/table"
+    process = user.start(ECONODE, "exec", "-y", "--system", "--detach", "sh", "-c", script)
+    job = process.stdout.readline().strip()
+    os.killpg(process.pid, signal.SIGKILL)  # the rest would follow only after a quiet second
+    process.communicate()
+
+    wait_until(lambda: "frozen at no cost" in user.run(ECONODE, "job", "logs", job)[1], "it", 60)
+    assert "/usr/share/frozen/table" in user.run(ECONODE, "job", "logs", job)[1]
+    assert user.run(ECONODE, "job", "logs", "-f", job)[0] == text
+
+
+def test_a_cleared_cache_does_not_hold_up_a_run(user):
+    text = user.add_file("/usr/share/late/cleared")
+    process = user.begin_gated("cleared")
+    shutil.rmtree(user.home.cache / "system")
+    assert process.communicate("\n", timeout=60)[0] == text
+
+
+def test_own_settings_go_after_a_yes_and_one_that_stayed_ends_the_run(user, tmp_path):
+    user.home.write("/etc/own/colour.conf", "red\n")
+    user.home.write("/etc/own/peer.conf", "server 192.0.2.7\n")
+    user.home.write("/etc/own/login.conf", TOKEN)
+    user.home.write("/etc/fstab", "/dev/sda1 /\n")
+    read = "sh", "-c", "cat /etc/$0 || echo absent"
+    assert user.exec("--system", *read, "own/colour.conf")[0] == "red\n"
+    assert user.exec(*read, "fstab")[0] == "absent\n"
+    for name in ("own/peer.conf", "own/login.conf"):
+        out, errors = user.exec(*read, name, code=125)
+        assert (f"has opened /etc/{name}" in errors, "192" in out, TOKEN in out) == (True, 0, 0)
+    (user.folder / ".econodeignore").write_text("/etc/own/login.conf\n!/etc/own/peer.conf\n")
+    assert user.exec(*read, "own/login.conf")[0] == "absent\n"
+    user.exec(*read, "own/peer.conf", code=125)  # a project cannot send more
+    (tmp_path / "ann").mkdir()
+    (tmp_path / "ann/.econodeignore").write_text("!/etc/own/peer.conf\n!/etc/fstab\n")
+    assert user.exec(*read, "own/peer.conf")[0] == "server 192.0.2.7\n"
+    assert user.exec(*read, "fstab")[0] == "absent\n"
+
+
+def test_an_earlier_yes_does_not_cover_own_settings(user, monkeypatch):
+    user.home.write("/etc/own/late.conf", "mine\n")
+    user.exec("true")
+    monkeypatch.setenv("ECONODE_CACHE", str(user.home.cache))
+    seller = user.lab.type("seller", "id")["peer_id"]
+    record_answer(bytes(user.folder), seller, [BASE], is_agreed=True)
+    assert user.exec("greet")[0] == GREETING
+    assert "has opened /etc/own/late.conf" in user.exec("cat", "/etc/own/late.conf", code=125)[1]
+    code, text = user.ask(["y"], "cat", "/etc/own/late.conf")
+    question, _, output = text.partition("[y/N]")
+    assert (code, "settings that you edit or add" in question, "mine" in output) == (0, True, True)
+    assert user.ask([], "greet")[0] == 0
+
+
+@pytest.fixture
+def library(user, tmp_path):
+    """The user's library of an imitated R, which has a newer package than the system's."""
+    library = tmp_path / "ann/R/library"
+    user.home.write("/usr/bin/Rscript", RSCRIPT, 0o755)
+    user.home.write("/usr/lib/R/library/stats/version", "old\n")
+    (library / "stats").mkdir(parents=True)
+    (library / "stats/version").write_text("new\n")
+    (library / "stats/login").write_text(TOKEN)
+    return library
+
+
+def test_own_packages_go_for_a_project_that_uses_their_tool_and_can_be_written(user, library):
+    assert user.exec("--system", "ls", library, code=2)[0] == ""
+    errors = user.exec("Rscript", "stats", code=125)[1]
+    assert f"your own packages for R in {library}, stats would stay here" in errors
+    code, text = user.ask(["y"], "Rscript", "stats")
+    question, _, output = text.partition("[y/N]")
+    assert (code, f"own packages in {library} (" in question, "new" in output) == (0, True, True)
+    (user.folder / "analysis.R").touch()
+    script = "ls $0/stats; echo newer >$0/stats/version; : >$0/added; cat ~/R/library/stats/version"
+    assert user.exec("sh", "-c", script, library)[0] == "version\nnewer\n"
+    out, errors = user.exec("sh", "-c", "ls $0; Rscript stats", library)
+    assert (out, os.listdir(library)) == ("stats\nnew\n", ["stats"])
+    assert len(errors.splitlines()) <= 3
+    (library / "stats").chmod(0o700)
+    assert "stats would stay here" in user.exec("Rscript", "stats", code=125)[1]
+
+
+def test_own_packages_are_not_silently_replaced_by_the_sellers(user, library):
+    command = "sh", "-c", "echo Rscript"
+    errors = user.exec(*command, code=125)[1]
+    assert all(text in errors for text in (f"{library} would stay", "--system", "--no-system"))
+    assert f"{library} stay here" in user.exec("--no-system", *command)[1]
+
+
+def test_crates_lie_in_a_writable_folder_at_homes_path(user, tmp_path):
+    cargo = tmp_path / "ann/.cargo"
+    index = "index.crates.io-1949cf8c6b5b557f"
+    (crate := cargo / f"registry/cache/{index}/tiny-1.0.0.crate").parent.mkdir(parents=True)
+    (cargo / f"registry/index/{index}").mkdir(parents=True)
+    (cargo / "credentials.toml").write_text("mine")
+    crate.write_text("crate\n")
+    source = "registry+https://github.com/rust-lang/crates.io-index"
+    lock = f'[[package]]\nname = "tiny"\nversion = "1.0.0"\nsource = "{source}"\n'
+    (user.folder / "Cargo.lock").write_text(lock)
+    script = "echo $CARGO_HOME; cat $0; : >$CARGO_HOME/registry/unpacked; ls $CARGO_HOME"
+    out, errors = user.exec("--include", "Cargo.lock", "sh", "-c", script, crate)
+    assert (out, "unpacked" in errors) == (f"{cargo}\ncrate\nregistry\n", False)
 
 
 def test_sweeps_checks_and_python_run_in_the_system(user):
@@ -160,7 +273,12 @@ def test_the_first_question_offers_the_system_and_a_new_installation_asks_again(
     user.home.write("/etc/edited.conf", "mine\n")
     code, text = user.ask(["y"], "greet")
     assert (code, "hello" in text) == (0, True)
-    for words in ("with your system", "edited file", "can fetch any of that", "less than a minute"):
+    for words in (
+        "with your system",
+        "/etc/edited.conf",
+        "can fetch and keep",
+        "less than a minute",
+    ):
         assert words in text.partition("[y/N]")[0]
     assert user.ask([], "greet")[0] == 0
     for name in ("node", "other"):
@@ -207,10 +325,12 @@ def test_a_no_is_remembered_until_the_owner_types_the_option(user):
 
 
 def test_a_whole_copy_is_offered_only_for_a_reason(user):
-    assert "Send it? " in user.ask(["y"], "--detach", "true")[1]
+    (user.folder / "inputs").write_text("1\n")
+    sweep = "--detach", "--each", "inputs", "true", "{}"
+    assert "Send it? " in user.ask(["y"], *sweep)[1]
     job = user.exec("--detach", "false")[0].strip()
     assert user.run(ECONODE, "job", "logs", "-f", job, code=1)[1].count("--system") == 1
-    assert "the whole copy goes first" in user.ask(["n"], "--detach", "true")[1]
+    assert "the whole copy goes first" in user.ask(["n"], *sweep)[1]
 
 
 def test_a_script_of_the_standard_library_is_not_asked_about(user):
@@ -286,7 +406,7 @@ def test_secrets_stay_and_the_dry_run_names_them(user):
     assert "stays  /usr/local/bin/deploy: it may hold a secret" in out
     out, errors = user.exec("--system", "sh", "-c", "plain; cat /etc/environment; deploy", code=127)
     assert out == "plain\n"
-    assert "stayed here, as edited settings or supposed secrets: /usr/local/bin/deploy" in errors
+    assert "stayed here, as supposed secrets: /usr/local/bin/deploy" in errors
 
 
 class _LabWithoutFuse(Lab):

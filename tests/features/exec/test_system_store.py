@@ -172,7 +172,7 @@ async def test_a_file_is_asked_for_again_until_it_has_come(shop, nursery, monkey
     assert {reads.needed for reads in asked} == {(ListedFile(listing.id, 0),)}
     run.set_phase.assert_called_with("it waits for a file from your machine: /opt/a/a", "file")
     shop.put(listing, 0, LARGE)
-    files.note_arrivals()
+    files.note_supply()
     assert wants.list_after(0) is None
 
 

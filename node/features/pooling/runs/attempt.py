@@ -62,7 +62,9 @@ class Attempt:
         """The first stop, unless the executor has ended the visit for a reason of its own."""
         self._is_supervised = True
         self._workers_scope = trio.CancelScope()
-        self._unfunded_at = math.inf
+        self._is_unfunded = False
+        self._lacking_file = ""
+        self._suspended_at = math.inf
         self._counted_s = self._counted_core_s = 0.0
         self._measured_at_s = self._measured_cpu_s = 0.0
         self._sampled_at_ms = self._sampled_cpu_ms = 0
@@ -121,15 +123,31 @@ class Attempt:
         self._workers_scope.cancel()
 
     def set_unfunded(self, is_unfunded: bool) -> None:
-        self._unfunded_at = trio.current_time() if is_unfunded else math.inf
-        if self._is_supervised:
-            self._executor.admission.set_suspended(self.claim, is_unfunded)
+        self._is_unfunded = is_unfunded
+        self._follow_causes()
+
+    def set_lacking_file(self, name: str) -> None:
+        """The file for which the run waits, while its buyer is away; else empty."""
+        self._lacking_file = name
+        self._follow_causes()
+
+    def _follow_causes(self) -> None:
+        is_suspended = self._is_unfunded or bool(self._lacking_file)
+        if is_suspended != (self._suspended_at < math.inf):
+            self._suspended_at = trio.current_time() if is_suspended else math.inf
+            if self._is_supervised:
+                self._executor.admission.set_suspended(self.claim, is_suspended)
 
     def explain_wait(self) -> str:
         if not (self._is_supervised and self.turn.is_frozen):
             return ""
         if self.run.state is RunState.PREPARING:
             return self._executor.guests.absence or Obstacle.CORES.value
+        if self._lacking_file:
+            return (
+                f"it is frozen at no cost, and waits for {self._lacking_file} from your machine;"
+                " `econode job logs -f` sends it"
+            )
         if self.claim.has_cores:
             return "it is frozen at no cost, while its owner needs the machine"
         return "it is frozen at no cost, while a job whose turn came first has its cores"
@@ -169,10 +187,11 @@ class Attempt:
             self.stop(
                 Stop(f"{TIMED_OUT} of {limit}", is_own_limit=self.is_own_time_limit), TERM_SECONDS
             )
-        unfunded_s = trio.current_time() - self._unfunded_at
-        is_abandoned = unfunded_s > max(FROZEN_SECONDS_MIN, self.turn.used_s)
+        suspended_s = trio.current_time() - self._suspended_at
+        is_abandoned = suspended_s > max(FROZEN_SECONDS_MIN, self.turn.used_s)
         if is_abandoned and self._executor.admission.queue.is_in_the_way(self.claim):
-            reason = "it stood still for want of credits, and others needed its memory or GPU"
+            want = "credits" if self._is_unfunded else "a file from your machine"
+            reason = f"it stood still for want of {want}, and others needed its memory or GPU"
             self.stop(Stop(reason), 0)
 
     def _measure(self) -> None:

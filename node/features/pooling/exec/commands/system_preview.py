@@ -7,17 +7,22 @@ from econode.environments.choosing import find_program
 from econode.exec.describe.options import Options
 from econode.exec.display import Display, Meter
 from econode.exec.pack.question import describe_files
-from econode.exec.place.system_answers import BASE, read_answers
+from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers
 from econode.folders.consent import Consent
 from econode.project.filtering import Omission
 from econode.system.installations import Installations
 from econode.system.listings import PartCache, Summary
+from econode.system.own_packages import find_libraries
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind, list_base_parts
+from econode.system.settings import choose_settings
 
 _CONTENTS = {
     PartKind.PACKAGED: "what every user may read",
     PartKind.SETTINGS: "packages' unmodified and generated settings",
+    PartKind.OWN_SETTINGS: "packages' settings, and yours",
+    PartKind.PACKAGES: "your own packages",
+    PartKind.OWN_CODE: "your own packages",
     PartKind.STATE: "packages' generated state",
     PartKind.INSTALLATION: "an installation",
     PartKind.PROGRAMS: "only its programs",
@@ -31,10 +36,14 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
     if not (options.system or agreed):
         return
     variables = os.environ | options.variables
-    installations = Installations(variables, consent.widest_root)
-    if program := find_program(options.argv[0], os.fsdecode(consent.working_folder), variables):
+    root, folder = map(os.fsdecode, (consent.widest_root, consent.working_folder))
+    owners_variables = os.environ | options.owners_variables
+    libraries = find_libraries(options.argv, root, folder, owners_variables, display.print_status)
+    installations = Installations(owners_variables, consent.widest_root, libraries)
+    if program := find_program(options.argv[0], folder, variables):
         installations.add_program(os.fsencode(program))
-    base = list_base_parts()
+    has_own_settings = bool(options.system) or OWN_SETTINGS in agreed
+    base = list_base_parts(choose_settings(consent.widest_root, has_own_settings))
     packages = Packages()
     for part in (*base, *installations.list_parts()):
         top = os.fsdecode(part.top)
@@ -44,7 +53,11 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
         summary = _list(part, packages, display)
         size = describe_files(summary.files, summary.size)
         yield f"goes   {top} of your system: {_CONTENTS[part.kind]} ({size})"
-        yield from (f"stays  {top}/{os.fsdecode(x)}: you have edited it" for x in summary.edited)
+        for path in sorted(set(summary.own).difference(summary.withheld)):
+            if path in summary.stayed:
+                yield f"stays  {top}/{os.fsdecode(path)}: a run that opens it is ended"
+            else:
+                yield f"goes   {top}/{os.fsdecode(path)}: you have edited or added it"
         yield from (
             f"stays  {top}/{os.fsdecode(x)}: it may hold a secret" for x in summary.withheld
         )
@@ -52,9 +65,10 @@ def preview_system(options: Options, consent: Consent, display: Display) -> Iter
         yield from (
             f"stays  {top}/{os.fsdecode(x)}: {Omission.IGNORED.value}" for x in summary.ignored
         )
-    for folder in installations.list_unusable():
-        yield f"stays  {os.fsdecode(folder)}: its programs need a version manager, store or service"
-    yield "stays  the GPU's driver, the kernel's modules, manuals, /usr/src and the rest of /etc"
+    for path in installations.list_unusable():
+        yield f"stays  {os.fsdecode(path)}: its programs need a version manager, store or service"
+    yield "stays  the GPU's driver, the kernel's modules, manuals and /usr/src"
+    yield "stays  what /etc holds on credentials, this machine, its users and its network"
 
 
 def _list(part: Part, packages: Packages, display: Display) -> Summary:

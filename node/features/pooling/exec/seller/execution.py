@@ -209,7 +209,7 @@ class CommandRunner:
                 await workspace.discard_lost_start()
             shared = await workspace.write_files()
             async with (
-                self._systems.lend(run, order.system) as system,
+                self._systems.lend(attempt, order) as system,
                 workspace.lend_surroundings(system) as writable,
             ):
                 free_bytes = await self._storage.clear_for_outputs(space)
@@ -262,6 +262,7 @@ class CommandRunner:
             umask=order.umask,
             scratch=self._node.home.path / SCRATCH_NAME / secrets.token_hex(8),
             mounts=[*shared, *prepared.mounts, *grants.folders],
+            scratch_folders=list(map(os.fsdecode, order.scratch_folders)),
             granted_folders=grants.folders,
             cores=cores + idle_cores if sale.record.borrows else cores,
             borrows_up_to=min(sale.record.width, shared_cores) if sale.record.borrows else 0,

@@ -31,6 +31,8 @@ from node.systems.store import SystemStore
 _NOTICE_SECONDS = 1.0
 _ASK_AGAIN_SECONDS = 5.0
 """Blocks may be lost, as in a restart. The buyer ignores a request for what is still under way."""
+_FREEZE_SECONDS = 5.0
+"""A buyer that has sent no block for so long is taken to be away."""
 _to_thread = trio.to_thread.run_sync
 
 
@@ -74,7 +76,11 @@ class Wants:
 
 
 class LazyFiles:
-    """One run's reads. `make_room` raises OSError, and `announce` tells of new `wants`."""
+    """One run's reads. `make_room` raises OSError, and `announce` tells of new `wants`.
+
+    With `freeze`, the run stands still and costs nothing while it waits for an absent buyer. That
+    gets the name of the file, and nothing once the run can go on.
+    """
 
     def __init__(
         self,
@@ -84,7 +90,11 @@ class LazyFiles:
         wants: Wants,
         make_room: Callable[[int], Awaitable[None]],
         announce: Callable[[], None],
+        freeze: Callable[[str], None] | None = None,
     ) -> None:
+        self._freeze = freeze
+        self._is_frozen = False
+        self._arrived_at = -math.inf
         self._run = run
         self._parts = parts
         self._store = store
@@ -114,7 +124,12 @@ class LazyFiles:
         self._misses.append((tree, index))
         self._news.set()
 
-    def note_arrivals(self) -> None:
+    def note_supply(self) -> None:
+        """The buyer has sent blocks, and so is there."""
+        self._arrived_at = trio.current_time()
+        self._note_arrivals()
+
+    def _note_arrivals(self) -> None:
         for file, part in list(self._awaited.items()):
             if self._store.contents.has(part.listing.entries[file.index]):
                 del self._awaited[file]
@@ -149,8 +164,18 @@ class LazyFiles:
                     self._failure = f"{name} cannot be read: {error.strerror}"
                     break
             self.check()
-            with trio.move_on_at(min(self._show_wait(), self._ask_again())):
+            with trio.move_on_at(min(self._show_wait(), self._ask_again(), self._follow_buyer())):
                 await self._news.wait()
+
+    def _follow_buyer(self) -> float:
+        """Freeze the run, or thaw it. Returns the time at which this must be called next."""
+        due_at = max(self._waiting_since, self._arrived_at) + _FREEZE_SECONDS
+        is_frozen = bool(self._awaited) and (self._is_frozen or trio.current_time() >= due_at)
+        if self._freeze is not None and is_frozen != self._is_frozen:
+            names = (_name(part, file.index) for file, part in self._awaited.items())
+            self._freeze(next(names, ""))
+        self._is_frozen = is_frozen
+        return math.inf if is_frozen else due_at
 
     def _ask_again(self) -> float:
         """Returns the time at which this must be called next."""
@@ -187,7 +212,7 @@ class LazyFiles:
         if not any(file in other._awaited for other in self._wants.runs):
             self._wants.add(file, is_needed=True)
         self._awaited[file] = part
-        self.note_arrivals()  # another run may have got it meanwhile
+        self._note_arrivals()  # another run may have got it meanwhile
         self._announce()
         folder = listing.id, os.path.dirname(listing.entries[index].path)
         if folder not in self._seen_folders:

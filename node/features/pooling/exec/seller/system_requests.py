@@ -13,9 +13,10 @@ from math import inf
 from pathlib import Path
 
 import trio
+from msgspec.structs import replace
 
 from econode.formats.commands.manifest import ENTRIES_MAX, check_size, count_bytes
-from econode.formats.commands.messages import Done
+from econode.formats.commands.messages import Done, Order
 from econode.formats.commands.system_messages import (
     AwaitReads,
     ListedFile,
@@ -30,10 +31,12 @@ from econode.formats.commands.system_messages import (
 from econode.selling.calling import RunFailed
 from identity.errors import InvalidBytes, InvalidSchema
 from node.containers.fuse_trial import find_fuse_obstacle
+from node.containers.image_homes import try_overlay
 from node.containers.spec import BuyerSystem, ShownPart
 from node.features.pooling.exec.seller.lazy_files import LazyFiles, LazyPart, Wants
 from node.features.pooling.exec.seller.storage import CommandStorage, Space
-from node.features.pooling.runs.hosted import HostedRun
+from node.features.pooling.runs.attempt import Attempt
+from node.home.folder import SCRATCH_NAME
 from node.place import NodeContext
 from node.systems.listing import Listing
 from node.systems.whole_trees import estimate_tree_bytes
@@ -166,7 +169,7 @@ class SystemServer:
     def _note_arrivals(self, buyer: bytes) -> None:
         for wants in self._wants.get(buyer, {}).values():
             for run in wants.runs:
-                run.note_arrivals()
+                run.note_supply()
 
     def _fail_waiting(self, buyer: bytes, job: bytes, files: list[ListedFile], reason: str) -> None:
         if wants := self._wants.get(buyer, {}).get(job):
@@ -178,19 +181,22 @@ class SystemServer:
     # --- runs -------------------------------------------------------------------------------------
 
     @asynccontextmanager
-    async def lend(
-        self, run: HostedRun, system: System | None
-    ) -> AsyncIterator[BuyerSystem | None]:
+    async def lend(self, attempt: Attempt, order: Order) -> AsyncIterator[BuyerSystem | None]:
         """Yield an order's system as a container shows it. May raise RunFailed."""
+        run, system = attempt.run, order.system
         if system is None:
             yield None
             return
+        if system.writable and not await _to_thread(try_overlay, self._home / SCRATCH_NAME):
+            run.warn("your own packages are read-only, since this seller cannot mount an overlay")
+            system = replace(system, writable=())
         space = self._storage.open_space(run.buyer)
         with space.systems.hold([part.listing_id for part in system.parts]):
             shown, lazy = await self._open_parts(space, system)
             links = {os.fsdecode(path): os.fsdecode(target) for path, target in system.links}
+            stayed = list(map(os.fsdecode, system.stayed))
             if not lazy:
-                yield BuyerSystem(shown, links)
+                yield BuyerSystem(shown, links, None, stayed)
                 return
             if not system.is_attended or await self.find_fuse_obstacle():
                 detail = "it no longer has all files of your system or image; run the command again"
@@ -198,10 +204,11 @@ class SystemServer:
             jobs = self._wants[run.buyer]
             wants = jobs.setdefault(run.record.job, Wants())
             make_room = partial(self._storage.ensure_free_bytes, space)
-            files = LazyFiles(run, lazy, space.systems, wants, make_room, self._announce)
+            freeze = attempt.set_lacking_file if order.is_detached else None
+            files = LazyFiles(run, lazy, space.systems, wants, make_room, self._announce, freeze)
             wants.runs.add(files)
             try:
-                yield BuyerSystem(shown, links, files)
+                yield BuyerSystem(shown, links, files, stayed)
             finally:
                 files.server.close()
                 wants.runs.remove(files)
@@ -216,13 +223,14 @@ class SystemServer:
         lazy = []
         listings: dict[bytes, Listing] = {}
         for part in system.parts:
-            listing = listings[part.listing_id] = await self._adopt(space, part)
+            listing = listings.setdefault(part.listing_id, await self._adopt(space, part))
             if (count := sum(len(x.entries) for x in listings.values())) > ENTRIES_MAX:
                 raise InvalidSchema(f"expected at most {ENTRIES_MAX:,} files, got {count:,}")
             tree = store.find_tree(listing.id)
             if tree is None and await _to_thread(next, store.list_lacking(listing), None) is None:
                 tree = await self._write_tree(space, listing, part.target)
-            shown.append(ShownPart(os.fsdecode(part.target), listing, tree))
+            is_writable = part.target in system.writable
+            shown.append(ShownPart(os.fsdecode(part.target), listing, tree, is_writable))
             if tree is None:
                 lazy.append(LazyPart(listing, part.target))
         return shown, lazy

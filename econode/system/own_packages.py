@@ -1,0 +1,287 @@
+"""Finds the packages that the user has installed for a project's tools, such as R's library.
+
+A project only shows which tools it uses. Their folders come from the tools themselves, which are
+asked outside the project, or from the user's own settings. A further tool is a row of `_TOOLS`.
+Each `econode exec` loads this, so it imports little.
+"""
+
+import glob
+import os
+import re
+import shutil
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from itertools import islice
+from typing import NamedTuple
+
+from econode.formats.commands.container_paths import BASE_PARTS, is_within
+
+_ASKING_SECONDS = 30
+_MARK = "econode-folder="
+"""Begins each line of a tool's answer, since the user's start-up file may print, too."""
+_NAMES_MAX = 200
+_FOLDERS_MAX = 30
+"""Of a project, so many names in so many folders are looked at."""
+_MAVEN_OPTION = re.compile(r"-Dmaven\.repo\.local=(\S+)")
+_PROGRAM = re.compile(r"(?<![\w.=-])(\w{2,}|R(?= +(?:-|<|CMD)))(?![\w./=-])")
+"""Matches a word of a command that may be a program. A lone R is more often a folder or a value."""
+_GEM_VERSION = re.compile(r"-\d.*")
+
+Variables = Mapping[str, str]
+
+
+class Tool(NamedTuple):
+    """A project uses it if the command names one of its `programs`, or a file has its `sign`.
+
+    `find` lists the folders in which it looks for packages. They are searched for secrets as
+    published code, unless they are `handwritten`. If there is an `only`, just those paths of a
+    folder go, and it has packages if the first does. Without a lock, it `takes_any_version`.
+    """
+
+    name: str
+    programs: str
+    sign: str
+    find: Callable[[Variables], list[str]]
+    make_variables: Callable[[Sequence[str]], Variables]
+    only: tuple[str, ...] = ()
+    takes_any_version: bool = False
+    is_handwritten: bool = False
+
+
+class Library(NamedTuple):
+    """A tool's `folders`, in its order. Of those, the user has filled the `own` ones."""
+
+    tool: Tool
+    folders: list[str]
+    own: list[str]
+    is_named: bool
+    """Whether the command itself names the tool."""
+
+    def list_replaceable(self, folder: str) -> list[str]:
+        """The packages in an own folder of which the tool also finds a version elsewhere."""
+        if not self.tool.takes_any_version:
+            return []
+        others = {x for other in self.folders if other != folder for x in self._list(other)}
+        return sorted(others.intersection(self._list(folder)))
+
+    def name_packages(self, paths: Iterable[str]) -> set[str]:
+        """The packages whose own folders or files are among these paths within a folder."""
+        below = (os.path.relpath(path, *self.tool.only[:1] or ["."]) for path in paths)
+        return {_GEM_VERSION.sub("", path) for path in below if "/" not in path}
+
+    def _list(self, folder: str) -> list[str]:
+        return [_GEM_VERSION.sub("", x) for x in _list_names(folder, *self.tool.only[:1])]
+
+
+def _list_names(*path: str) -> list[str]:
+    with suppress(OSError):
+        return [x for x in os.listdir(os.path.join(*path)) if not x.startswith(".")]
+    return []
+
+
+def _ask(program: str, *arguments: str, variables: Variables) -> list[str]:
+    """Nothing if the user lacks the program. Raises OSError."""
+    import subprocess
+
+    if not (path := shutil.which(program, path=variables["PATH"])):
+        return []
+    try:
+        answer = subprocess.run(
+            [path, *arguments],
+            cwd="/",
+            env=variables,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            timeout=_ASKING_SECONDS,
+            check=True,
+        )
+    except subprocess.SubprocessError:
+        raise OSError(0, f"{path} fails on this machine") from None
+    lines = os.fsdecode(answer.stdout).splitlines()
+    return [line.partition(_MARK)[2] for line in lines if _MARK in line]
+
+
+def _find_texs(variables: Variables) -> list[str]:
+    question = "-expand-var", "\n".join(f"{_MARK}$TEXMF{x}" for x in ("HOME", "LOCAL", "DIST"))
+    return _ask("kpsewhich", *question, variables=variables)
+
+
+def _find_mavens(variables: Variables) -> list[str]:
+    """Maven needs a plugin and seconds to answer, so this reads what it would. Raises OSError."""
+    from xml.etree import ElementTree
+
+    home = os.path.expanduser("~")
+    folder = f"{home}/.m2/repository"
+    try:
+        named = ElementTree.parse(f"{home}/.m2/settings.xml").findtext("{*}localRepository")
+    except FileNotFoundError:
+        named = None
+    except ElementTree.ParseError as error:
+        raise OSError(0, f"~/.m2/settings.xml cannot be read: {error}") from None
+    if named and named.strip():
+        folder = re.sub(r"\$\{(user\.home|env\.HOME)\}", lambda _: home, named.strip())
+    options = " ".join(variables.get(name, "") for name in ("MAVEN_OPTS", "MAVEN_ARGS"))
+    return [[folder, *_MAVEN_OPTION.findall(options)][-1], f"{home}/.m2/wrapper"]
+
+
+def _tell_maven(folders: Sequence[str]) -> Variables:
+    """Maven refuses a file that came from a mirror which its settings lack, and those stay."""
+    options = ["-Daether.enhancedLocalRepository.trackingFilename=_unused"]
+    if " " not in folders[0] and not folders[0].endswith("/.m2/wrapper"):
+        options.append(f"-Dmaven.repo.local={folders[0]}")
+    return {"MAVEN_OPTS": " ".join(options)}
+
+
+def _find_gradles(variables: Variables) -> list[str]:
+    return [variables.get("GRADLE_USER_HOME") or os.path.expanduser("~/.gradle")]
+
+
+def _by_asking(*command: str) -> Callable[[Variables], list[str]]:
+    return lambda variables: _ask(*command, variables=variables)
+
+
+def _join_in(name: str, folders: Sequence[str]) -> Variables:
+    return {name: ":".join(folders)}
+
+
+_TOOLS = (
+    Tool(
+        "R",
+        "R Rscript",
+        r".*\.([Rr]|Rmd|Rnw|Rproj)|NAMESPACE",
+        _by_asking(
+            "Rscript",
+            "--default-packages=NULL",
+            "-e",
+            f"writeLines(paste0('{_MARK}', .libPaths()))",
+        ),
+        partial(_join_in, "R_LIBS"),
+        takes_any_version=True,
+    ),
+    Tool(
+        "Julia",
+        "julia",
+        r".*\.jl",
+        _by_asking("julia", "--startup-file=no", "-e", f'println.("{_MARK}", DEPOT_PATH)'),
+        partial(_join_in, "JULIA_DEPOT_PATH"),
+        # The last ones are Julia's own, which conda keeps in the same folder.
+        only=(
+            *("packages", "artifacts", "compiled", "environments", "registries", "juliaup"),
+            *("base", "base.cache", "stdlib", "Compiler", "test", "cert.pem", "julia-config.jl"),
+        ),
+    ),
+    Tool("Maven", "mvn mvnw", r"pom\.xml", _find_mavens, _tell_maven),
+    Tool(
+        "Gradle",
+        "gradle gradlew",
+        r"(build|settings)\.gradle(\.kts)?",
+        _find_gradles,
+        partial(_join_in, "GRADLE_USER_HOME"),
+        only=("caches/modules-2", "wrapper/dists", "jdks"),
+    ),
+    Tool(
+        "Ruby",
+        "ruby bundle rake rspec",
+        r"Gemfile|Rakefile|.*\.(rb|gemspec)",
+        _by_asking("ruby", "-e", f"Gem.path.each {{ |x| puts '{_MARK}' + x }}"),
+        partial(_join_in, "GEM_PATH"),
+        only=("gems", "specifications", "extensions", "bundler", "plugins", "bin"),
+        takes_any_version=True,
+    ),
+    Tool(
+        "Perl",
+        "perl prove",
+        r"cpanfile|.*\.(pl|PL|pm)",
+        _by_asking("perl", "-le", f"print '{_MARK}', $_ for @INC"),
+        partial(_join_in, "PERL5LIB"),
+        takes_any_version=True,
+        is_handwritten=True,
+    ),
+    Tool(
+        "TeX",
+        "latex pdflatex xelatex lualatex latexmk",
+        r".*\.tex",
+        _find_texs,
+        lambda folders: {"TEXMFHOME": folders[0]},
+        takes_any_version=True,
+        is_handwritten=True,
+    ),
+)
+
+
+def find_libraries(
+    argv: Sequence[str],
+    root: str,
+    working_folder: str,
+    variables: Variables,
+    warn: Callable[[str], None],
+) -> list[Library]:
+    """Those of the tools that a project uses. `variables` must not come from the project."""
+    words = {*map(os.path.basename, argv[:1]), *_PROGRAM.findall(" ".join(argv))}
+    names = set(_list_project_names(working_folder, root))
+    search_path = (x for x in variables.get("PATH", "").split(":") if x.startswith("/"))
+    outside = (x for x in search_path if not is_within(os.path.realpath(x), root))
+    variables = {**variables, "PATH": ":".join(outside) or os.defpath}
+    libraries = []
+    for tool in _TOOLS:
+        is_named = not words.isdisjoint(tool.programs.split())
+        if not (is_named or any(map(re.compile(tool.sign).fullmatch, names))):
+            continue
+        if tool.name == "R" and "renv.lock" in names:  # renv has the project's own library
+            continue
+        try:
+            found = (os.path.normpath(x) for x in tool.find(variables) if x.startswith("/"))
+            folders = list(filter(os.path.isdir, dict.fromkeys(found)))
+            own = [x for x in folders if _is_own(os.path.realpath(x), tool, root, variables)]
+        except OSError as error:
+            warn(f"your own packages for {tool.name} are unknown, and stay here: {error.strerror}")
+            continue
+        if own:
+            libraries.append(Library(tool, folders, own, is_named))
+    return libraries
+
+
+def _list_project_names(working_folder: str, root: str) -> Iterator[str]:
+    tops = list(dict.fromkeys((working_folder, root)))
+    folders = list(tops)
+    for folder in folders:
+        with suppress(OSError), os.scandir(folder) as listing:
+            for entry in islice(listing, _NAMES_MAX):
+                yield entry.name
+                is_near = folder in tops and len(folders) < _FOLDERS_MAX
+                if is_near and entry.is_dir(follow_symlinks=False) and entry.name[0] != ".":
+                    folders.append(entry.path)
+
+
+def _is_own(folder: str, tool: Tool, root: str, variables: Variables) -> bool:
+    """Whether a real folder has packages that come with neither the system nor the tool."""
+    if is_within(folder, root, *(x for x in BASE_PARTS if x != "/var"), "/var/lib"):
+        return False
+    packages = os.path.join(folder, *tool.only[:1])
+    if not (names := _list_names(packages)):
+        return False
+    if prefix := _find_conda_prefix(folder):
+        below = os.path.relpath(packages, prefix)
+        return not _list_condas(prefix, below).issuperset(names)
+    programs = (shutil.which(x, path=variables["PATH"]) for x in tool.programs.split())
+    bins = (os.path.dirname(os.path.realpath(x)) for x in programs if x)
+    prefixes = (os.path.dirname(x) for x in bins if x.endswith("/bin"))
+    return not is_within(folder, *(f"{prefix}/lib" for prefix in prefixes))
+
+
+def _find_conda_prefix(folder: str) -> str:
+    while (folder := os.path.dirname(folder)) != "/":
+        if os.path.isdir(f"{folder}/conda-meta"):
+            return folder
+    return ""
+
+
+def _list_condas(prefix: str, folder: str) -> set[str]:
+    """The names that conda's packages have put into a folder of their environment."""
+    listed = re.compile(rb'"%b/([^/"]+)' % re.escape(os.fsencode(folder)))
+    names: set[bytes] = set()
+    for record in glob.glob("conda-meta/*.json", root_dir=prefix):
+        with open(os.path.join(prefix, record), "rb") as file:
+            names.update(listed.findall(file.read()))
+    return set(map(os.fsdecode, names))
