@@ -213,9 +213,9 @@ class Feeder(Generic[T]):
                 response["items"], response["slots"], response["measuring"], response["run_us"]
             )
             scheduler.note_advice(advice, time.monotonic())
-            if wants_advice := scheduler.awaits_run_times(time.monotonic()):
+            if wants_advice := scheduler.expects_run_times(time.monotonic()):
                 await self.caller.sleep(_POLL_S)
-        return scheduler.find_capacity()
+        return scheduler.find_capacity(time.monotonic())
 
     async def advance(self, capacity: Capacity) -> list[Parcel[T]] | None:
         """Submit further tasks of the batch. Returns their inputs, each with its task or error.

@@ -232,6 +232,11 @@ class Scheduler:
             self.advice.is_measuring and now_s < self._first_advice_s + self.pace.measure_timeout_s
         )
 
+    def expects_run_times(self, now_s: float) -> bool:
+        """Whether the awaited run times will come while the job does nothing. Tasks beyond the
+        sellers' slots may begin only once the job has accepted earlier results."""
+        return self.awaits_run_times(now_s) and self.tasks <= self.advice.slots
+
     def note_advice(self, advice: Advice, now_s: float) -> None:
         self.advice, self._first_advice_s = advice, min(self._first_advice_s, now_s)
 

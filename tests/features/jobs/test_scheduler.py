@@ -1,6 +1,7 @@
 """How a job is cut into packs, also when the node refuses or does not answer."""
 
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
@@ -49,6 +50,19 @@ async def test_a_pack_that_is_too_much_is_opened_in_parts_and_each_input_once():
     while feeder.has_more:
         opened += await feeder.advance(Capacity(2, 600))
     assert sorted(item.number for parcel in opened for item in parcel.inputs) == list(range(600))
+
+
+@pytest.mark.parametrize(("slots", "polls"), [(8, False), (16, True)])
+async def test_a_job_polls_for_run_times_only_if_all_its_tasks_can_begin(slots, polls, monkeypatch):
+    monkeypatch.setattr("econode.jobs.feeder.time", SimpleNamespace(monotonic=lambda: 0))
+    feeder = feed(node := Node(), [b"x"] * 600)
+    feeder.join(None, Scheduler(Pace()))
+    await feeder.advance(await feeder.find_capacity())
+    advice = {"items": 100, "slots": slots, "run_us": 5}
+    node.ask_json = AsyncMock(side_effect=[advice | {"measuring": x} for x in (True, False)])
+    node.sleep = AsyncMock()
+    assert await feeder.find_capacity() is None
+    assert node.sleep.called == polls
 
 
 @pytest.mark.parametrize("returns", [True, False])
