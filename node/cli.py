@@ -10,6 +10,7 @@ import os
 import shutil
 import sys
 from collections.abc import Sequence
+from importlib import import_module
 from itertools import takewhile
 from pathlib import Path
 from typing import TYPE_CHECKING, NoReturn
@@ -32,6 +33,13 @@ DONE = 0
 FAILED = 1
 USAGE = 2
 INTERRUPTED = 130
+_REGISTRARS = {
+    "exec": ("pooling.exec:register_exec",),
+    "memory": ("memory.memory:register", "memory.meaning:register"),
+    "task": ("tasks.tasks:register",),
+}
+"""The verbs that import no other commands, with the features and functions that register them.
+They skip the whole tree's check of ECONODE_TOKEN, so each must work under a token."""
 
 
 def main(arguments: Sequence[str] | None = None) -> NoReturn:
@@ -107,17 +115,17 @@ def _call_verb(arguments: list[str]) -> object:
 
 
 def choose_branch(arguments: Sequence[str]) -> typer.Typer:
-    """The part of the command tree for these arguments. `exec` imports no other commands."""
-    if list(arguments[:1]) != ["exec"]:
+    """The part of the command tree for these arguments."""
+    if not arguments or arguments[0] not in _REGISTRARS:
         from node.commands import tree
 
         return tree.choose_branch(arguments)
-    from node.features.pooling.exec.commands import register_exec
-
     root = make_app("")
     # Without a callback, Typer would make the only command the root.
     root.callback(add_help_option=False)(lambda: None)
-    register_exec(root)
+    for registrar in _REGISTRARS[arguments[0]]:
+        module, _, function = registrar.partition(":")
+        getattr(import_module(f"node.features.{module}.commands"), function)(root)
     return root
 
 

@@ -8,6 +8,7 @@ import gc
 import os
 import signal
 import sys
+from contextlib import suppress
 
 from node.machine.interrupts import end_at_once
 from node.machine.process_title import hide_arguments
@@ -16,7 +17,7 @@ TYPE_CHECKING = False  # importing `typing` would take longer than the rest of t
 if TYPE_CHECKING:
     from typing import NoReturn
 
-_QUICK_VERBS = ("status", "peers", "exec")
+_QUICK_VERBS = ("status", "peers", "exec", "memory", "task")
 """The commands whose start must be quick. Much of their time goes into imports and the
 interpreter's exit, so `main` shortens both.
 """
@@ -29,6 +30,7 @@ def main() -> NoReturn:
     is_ignored = signal.getsignal(signal.SIGINT) == signal.SIG_IGN  # as in a script's `... &`
     signal.signal(signal.SIGINT, end_at_once)
     is_quick = len(sys.argv) > 1 and sys.argv[1] in _QUICK_VERBS
+    is_quick &= sys.argv[1:3] != ["memory", "model"]  # it runs libraries with unknown needs
     if is_quick:
         gc.set_threshold(500_000)
     if is_quick and "--check" not in sys.argv:  # a check on this machine needs trio
@@ -55,7 +57,9 @@ def main() -> NoReturn:
         signal.signal(signal.SIGINT, signal.SIG_IGN)
     code = run(sys.argv[1:])
     signal.signal(signal.SIGINT, end_at_once)
-    if is_quick:  # `run` has flushed the output, and no file is open
+    if is_quick:  # no other file is open
+        with suppress(OSError):  # the reader has gone
+            sys.stdout.flush()
         os._exit(code)
     sys.exit(code)
 

@@ -252,6 +252,22 @@ def test_help_imports_nothing_heavy():
     assert upgrade.SEMANTICS_MAX == SEMANTICS_MAX  # copied to keep `crdt.facts` out
 
 
+@pytest.mark.parametrize("verb", ["memory", "task"])
+def test_a_verb_that_loads_alone_has_all_its_commands(verb):
+    code = (
+        "import sys; from node import cli; cli.run([sys.argv[1], '-h'])\n"
+        "assert 'node.commands.tree' not in sys.modules\n"
+        "from node.commands import tree\n"
+        "assert sys.argv[1] in tree._TOKEN_COMMANDS\n"
+        "print('\\0'); cli.choose_branch = tree.choose_branch; cli.run([sys.argv[1], '-h'])"
+    )
+    command = [sys.executable, "-c", code, verb]
+    shown = subprocess.check_output(command, env=make_environment(), cwd=ROOT, text=True)
+    alone, in_tree = shown.split("\0\n")
+    assert "Commands" in alone
+    assert alone == in_tree
+
+
 def test_wrong_usage_ends_with_2():
     for arguments in ([], ["nonsense"], ["start", "--nonsense"], ["task", "submit"]):
         done = run(*arguments)
