@@ -1,6 +1,7 @@
 """The async client, for programs on asyncio or trio. The blocking `Node` is generated from it."""
 
 import os
+import time
 from collections.abc import AsyncGenerator, Iterable, Mapping, Sequence, Sized
 from contextlib import AbstractAsyncContextManager, aclosing
 from functools import partial
@@ -35,7 +36,7 @@ from econode.work import FINAL_STATES, Accept, Done, Input, Result, Terms
 Document = dict[str, Any]
 """A JSON object from the node's API; docs/reference/api.md lists the fields."""
 LOOK_S = 0.5
-"""Seconds between two polls of a task's state."""
+"""The longest wait for a task's next state, in seconds. Its `waiting` may change meanwhile."""
 Topic = Literal["entries", "tasks", "auctions", "peers", "views"]
 """A kind of events that `AsyncNode.events` can subscribe to."""
 SUBJECTS: Mapping[Subject, tuple[str, str | None]] = {
@@ -404,16 +405,20 @@ class AsyncNode:
             The current status, then the new one whenever `state`, `reason` or `waiting` changes.
         """
         last_summary = None
+        wait: Document = {}
         with self._caller.awaiting():
             while True:
-                status = await self.task(task)
+                due_s = time.monotonic() + LOOK_S
+                status = await self._caller.ask_json("GET", f"/v1/tasks/{task}", wait)
+                wait = {"changed_from": status["state"], "seconds": LOOK_S}
                 summary = (status["state"], status["reason"], status["waiting"])
                 if summary != last_summary:
                     last_summary = summary
                     yield status
                     if status["state"] in FINAL_STATES:
                         return
-                await self._caller.sleep(LOOK_S)
+                else:  # a node of 0.7.0 responds at once
+                    await self._caller.sleep(max(0.0, due_s - time.monotonic()))
 
     async def logs(
         self, task: str, *, agent: str | None = None, offset: int = 0

@@ -28,6 +28,7 @@ from node.features.models.models.service import ModelService
 from node.features.pooling.partners.service import Partners
 from node.features.pooling.sharing.service import Sharing
 from node.features.tasks.offers.offered import list_offered
+from node.features.tasks.tasks.items import split_id
 from node.features.tasks.tasks.service import TaskService
 from node.light.following import Following
 from node.machine.clock import read_timer_ms
@@ -37,6 +38,7 @@ from node.pages import cut_page
 from node.place import Place
 from node.problem import Problem
 from node.schemas import service
+from node.schemas.task_options import TaskState
 from node.services.log_news import LogNews
 from node.services.orders import order, order_fact, order_transfer, require_rules, tell_fact
 from node.services.proofs import ProofService
@@ -422,6 +424,15 @@ class CommitteeService(TaskService):
             certified=header.position <= self._place.seat.core.heads.certified,
             facts=tuple(map(service.describe_fact, entry_facts)),
         )
+
+    async def await_task_change(self, prefix: str, state: TaskState) -> None:
+        """Wait while a task has this state. Problems: not-found, ambiguous."""
+        while True:
+            position = self._place.chain.get_position()
+            task = await self.task(prefix)
+            if task.state != state:
+                return
+            await self.news.wait_task_fact(bytes.fromhex(split_id(task.id)[0]), position)
 
     async def wait_facts(self, position: int, limit: int) -> service.LogPage:
         """Wait until the committee's log has an entry at `position`, then return up to `limit`

@@ -67,6 +67,17 @@ class LogNews:
         while not self.has_entry(position):
             await self._executed.wait()
 
+    async def wait_task_fact(self, task: bytes, after: int) -> None:
+        """Wait for a batch after this position that has a fact about the task. A batch that is not
+        cached may have one, so it ends the wait too."""
+        while True:
+            await self.wait_entry(after + 1)
+            batches = self.list_recent(after + 1, RECENT_BATCHES_MAX)
+            facts = (fact for batch in batches for fact in batch.facts)
+            if not batches or any(getattr(fact, "task", None) == task for fact in facts):
+                return
+            after = batches[-1].position
+
     async def settle(self) -> None:
         """Wait briefly for the newest executed batch's certificate, then flush the ledger."""
         with trio.move_on_after(SETTLE_SECONDS_MAX):

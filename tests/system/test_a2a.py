@@ -16,6 +16,7 @@ from a2a.types import a2a_pb2 as a2a
 from a2a.utils import errors
 from google.protobuf.json_format import MessageToDict
 
+from econode import connect as connect_node
 from tests.features.offers.test_serve_on_nodes import WORDS, Serving
 from tests.system.holder import Holder
 from tests.system.network import ROOT, econode, make_environment, wait_until
@@ -175,6 +176,24 @@ async def test_a_task_is_taken_back(door, buyer, held, binding):
         assert (cancelled.id, cancelled.status.state) == (task.id, a2a.TASK_STATE_CANCELED)
         with pytest.raises(errors.TaskNotCancelableError):
             await client.cancel_task(a2a.CancelTaskRequest(id=task.id))
+
+
+@on_asyncio
+async def test_the_node_responds_when_a_task_leaves_its_state(network, held):
+    async with connect_node(network.nodes[0].home.path) as node:
+        task = await node.submit("hold", "wait")
+
+        async def wait(state, seconds=30):
+            params = {"changed_from": state, "seconds": seconds}
+            return (await node.ask("GET", f"/v1/tasks/{task}", params=params))["state"]
+
+        state = "opened"
+        while state != "working":
+            state, before = await wait(state), state
+            assert state != before
+        assert await wait("working", seconds=0) == "working"
+        state, _ = await asyncio.gather(wait("working"), node.cancel(task))
+        assert state == "cancelled"
 
 
 @on_asyncio

@@ -2,6 +2,7 @@
 
 from typing import Annotated
 
+import trio
 from fastapi import Query, Request, Response
 from msgspec.structs import replace
 
@@ -25,6 +26,7 @@ from node.services.ranking.words import make_headers
 from node.work.hirers import Hirers
 from protocols.genesis import MAIN_COMMITTEE
 
+_WAIT_SECONDS_MAX = 30
 Anywhere = Annotated[
     bool,
     Query(
@@ -85,6 +87,12 @@ class TaskHandlers(Handlers):
         proof: Proof = False,
         committee: CommitteeName = MAIN_COMMITTEE,
         paid: Annotated[bool, Query(description="Whether to say what an ended task cost.")] = False,
+        changed_from: Annotated[
+            TaskState | None, Query(description="Wait while the task has this state.")
+        ] = None,
+        seconds: Annotated[
+            float, Query(ge=0, le=_WAIT_SECONDS_MAX, description="The longest such wait.")
+        ] = 20,
     ) -> Response:
         """Get the state and details of one task.
 
@@ -92,6 +100,9 @@ class TaskHandlers(Handlers):
         """
         actual_committee = await self._node.spreading.locate(committee, prefix)
         task_service = self._node.at(actual_committee)
+        if changed_from is not None:
+            with trio.move_on_after(seconds):
+                await task_service.await_task_change(prefix.lower(), changed_from)
         task = await task_service.task(prefix.lower())
         task = replace(task, hires=await task_service.sum_hires(task.id))
         if paid:
