@@ -5,11 +5,11 @@ import socket
 import sys
 from collections import defaultdict
 from contextlib import suppress
-from pathlib import Path
 
 import trio
 
 from econode.selling.calling import RunFailed
+from node.containers import namespace_tool
 from node.containers.processes import Processes
 
 _LOOPBACKS = {socket.AF_INET: "127.0.0.1", socket.AF_INET6: "::1"}
@@ -20,7 +20,7 @@ _LISTENING = b"0A"
 
 async def make_sockets(processes: Processes, family: int, count: int) -> list[socket.socket]:
     """New TCP sockets that reach only the container's network. Raises RunFailed or OSError."""
-    script = Path(__file__).with_name("socket_tool.py")
+    script = namespace_tool.__file__
     namespace = processes.open_of_init("ns/net")
     command = [sys.executable, "-IS", *map(str, (script, namespace, int(family), count))]
     try:

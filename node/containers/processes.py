@@ -1,6 +1,7 @@
 """Lists, measures and signals a container's processes, through the container's own /proc."""
 
 import os
+import re
 import signal
 import stat
 from collections.abc import Iterator
@@ -8,6 +9,7 @@ from contextlib import ExitStack, suppress
 from typing import NamedTuple
 
 from econode.machine.process_stat import read_proc_file, read_stat
+from node.containers.segments import Segments
 from node.machine.process_accounting import (
     PROCESS_GONE_ERRORS,
     list_open_unlinked,
@@ -17,6 +19,8 @@ from node.native import pidfd
 
 _INIT_PID = 1
 _SHARED_MEMORY = (b"/memfd:", b"/dev/zero ", b"[anon_shmem:")
+_SEGMENT = re.compile(rb"/SYSV[0-9a-f]{8} \(deleted\)")
+"""No file can have had this name, since the root folder is read-only."""
 
 
 class Process(NamedTuple):
@@ -62,6 +66,7 @@ class Processes:
         self._init_fd = open_folder("")
         self._proc = f"/proc/self/fd/{open_folder('root/proc')}"
         self._shm_fd = open_folder("root/dev/shm")
+        self._segments = Segments(lambda: self.open_of_init("ns/ipc"), cleanup)
 
     def open_of_init(self, path: str) -> int:
         """Open a file below /proc of process 1. It never reaches a later process of that id."""
@@ -150,11 +155,15 @@ class Processes:
                 with open(path, "wb", buffering=0) as file:
                     file.write(b"19")
 
-    def measure_dev_shm(self) -> int:
-        """The bytes in /dev/shm, with a kilobyte for each inode."""
+    def measure_shared_memory(self) -> int:
+        """The bytes in System V's segments and in /dev/shm, with a kilobyte for each inode.
+
+        Blocks. Raises RunFailed and OSError.
+        """
         status = os.statvfs(self._shm_fd)
         inodes = status.f_files - status.f_ffree
-        return (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
+        in_files = (status.f_blocks - status.f_bfree) * status.f_frsize + (inodes << 10)
+        return in_files + self._segments.measure()
 
     def add_unlinked_files(self, process: Process, unlinked: UnlinkedFiles) -> None:
         """Add the deleted files and the anonymous shared memory of a process. Raises OSError."""
@@ -163,7 +172,8 @@ class Processes:
             if not (line.endswith(b" (deleted)") or b"[anon_shmem:" in line):
                 continue
             mapped = parse_mapped_file(line)
-            if mapped.device == shared_device or mapped.name.startswith(b"/[aio]"):
+            is_measured = mapped.device == shared_device or _SEGMENT.fullmatch(mapped.name)
+            if is_measured or mapped.name.startswith(b"/[aio]"):
                 continue
             is_in_memory = mapped.name.startswith(_SHARED_MEMORY)
             sizes = unlinked.in_memory if is_in_memory else unlinked.mapped_on_disk

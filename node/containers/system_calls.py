@@ -21,7 +21,7 @@ _REFUSED = """
 """
 _ABSENT = """
     clone3:435:435 io_uring_setup:425:425 io_uring_enter:426:426 io_uring_register:427:427
-    shmget:29:194 msgget:68:186 semget:64:190 memfd_secret:447:447 vmsplice:278:75
+    msgget:68:186 semget:64:190 memfd_secret:447:447 vmsplice:278:75
 """
 """Calls whose arguments a filter cannot read, or which hold memory that the node cannot count."""
 _IGNORED = "sched_setaffinity:203:122 ioprio_set:251:30"

@@ -84,7 +84,7 @@ class Usage:
 
     def _check_memory(self, processes: list[Process], crowding: float) -> None:
         private_bytes = {}
-        other_bytes = self._processes.measure_dev_shm()
+        other_bytes = self._processes.measure_shared_memory()
         for process in processes:
             sizes = read_sizes(f"{process.folder}/status")
             # Without RssShmem, unlike in a native sandbox: shared memory counts by its files.
@@ -128,7 +128,7 @@ class Usage:
         for process, size in private_bytes.items():
             if size and process.session not in own:
                 sizes[process.session] += size
-        if not sizes or self._processes.measure_dev_shm() > self._spec.memory_bytes:
+        if not sizes or self._processes.measure_shared_memory() > self._spec.memory_bytes:
             return False
         # Those that are dying come first, since their memory is still being freed.
         excess = self.memory_bytes - self._spec.memory_bytes

@@ -13,7 +13,7 @@ import trio
 
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.selling.calling import RunFailed
-from node.containers import bubblewrap
+from node.containers import bubblewrap, namespace_tool
 from node.containers.spec import Mount
 from node.machine import priority
 from node.machine.descendants import list_descendants
@@ -40,6 +40,13 @@ async def main():
 trio.run(main)
 """
 FILL = "\nfor _ in range(60): f.write(b'x' * 2**20)"
+SEGMENT = """
+libc = ctypes.CDLL(None)
+libc.shmat.restype = ctypes.c_void_p
+def fill_segment(size, key=0):
+    address = libc.shmat(libc.shmget(key, size, 0o1666), None, 0)
+    return ctypes.c_void_p(ctypes.memset(address, 1, size))
+"""
 MEMORY, DISK = {"memory_bytes": 48 * MIB}, {"disk_bytes": 8 * MIB}
 EXCESSES = {
     "allocations": (
@@ -58,6 +65,11 @@ EXCESSES = {
         MEMORY,
     ),
     "mapping": ("f = mmap.mmap(-1, 60 << 20)" + FILL, MEMORY),
+    "detached segments": (f"{SEGMENT}for _ in range(60): libc.shmdt(fill_segment(2**20))", MEMORY),
+    "removed segments": (
+        SEGMENT + "for _ in 'a' * 60: fill_segment(2**20, 7); libc.shmctl(libc.shmget(7, 0, 0), 0, 0)",
+        MEMORY,
+    ),
     "last thread": (
         (
             "threading.Thread(target=lambda: (b'x' * 10**8, signal.pause())).start()\n"
@@ -136,7 +148,7 @@ async def test_other_processes_and_privileges_are_out_of_reach(tmp_path, monkeyp
         libc = ctypes.CDLL(None)
         assert libc.ptrace(0x4206, 1, 0, 0) == -1
         assert libc.unshare(0x10000000) == -1
-        assert libc.shmget(0, 4096, 0o1600) == -1
+        assert libc.semget(0, 1, 0o1600) == libc.msgget(0, 0o1600) == -1
     """
     await run(tmp_path, python(source), variables={"LD_LIBRARY_PATH": PATH})
 
@@ -236,6 +248,30 @@ async def test_forked_pages_count_once(tmp_path):
             nursery.start_soon(container.wait, trio.current_time)
             await until(lambda: 60 * MIB < container.memory_bytes < 120 * MIB)
             nursery.cancel_scope.cancel()
+
+
+async def test_a_segment_counts_once_and_stays_in_its_container(tmp_path):
+    key = 0x0EC0 << 16 | os.getpid() & 0xFFFF
+    source = f"{SEGMENT}fill_segment(40 << 20, {key}); os.fork() or print(); signal.pause()"
+    look = python(f"print(ctypes.CDLL(None).shmget({key}, 0, 0))")
+    limits = {"memory_bytes": 72 * MIB, **DISK}
+    async with start(tmp_path / "one", python(source), **limits) as (container, output):
+        await output.receive_some()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(container.wait, trio.current_time)
+            await until(lambda: container.memory_bytes > 40 * MIB)
+            assert await run(tmp_path / "two", look) == "-1"
+            assert str(key) not in Path("/proc/sysvipc/shm").read_text()
+            assert not container._usage.unlinked_files.mapped_on_disk
+            nursery.cancel_scope.cancel()
+    # Only a process or a descriptor could keep the namespace alive.
+    assert not [x for x in Path("/proc/self/fd").iterdir() if "sysvipc" in str(x.resolve())]
+
+
+async def test_a_container_whose_segments_cannot_be_measured_is_ended(tmp_path, monkeypatch):
+    monkeypatch.setattr(namespace_tool, "__file__", str(tmp_path / "absent.py"))
+    with pytest.raises(RunFailed, match="shared memory cannot be measured"):
+        await run(tmp_path, DETACHING)
 
 
 @pytest.mark.parametrize("files", [10, 1_500])
