@@ -22,9 +22,10 @@ from node.containers.bubblewrap_path import NOT_INSTALLED, find_bubblewrap
 from node.containers.disk import compute_allocation_limit
 from node.containers.host_programs import SHELL, name_program
 from node.containers.layout import USER_ID, Layout
+from node.containers.placement import Placement
 from node.containers.script import USER
 from node.containers.spec import START_SCRIPT, Spec, get_container_uid_gid
-from node.containers.system_calls import build_filter
+from node.containers.system_calls import BIND, build_filter, plan_listener
 from node.native.confinement import call_libc
 from node.native.tether import Tether
 
@@ -82,7 +83,14 @@ class Bubblewrap:
     It dies with the thread that creates this object, so that must be the event loop's.
     """
 
-    def __init__(self, spec: Spec, layout: Layout, streams: Sequence[int], cleanup: ExitStack):
+    def __init__(
+        self,
+        spec: Spec,
+        layout: Layout,
+        placement: Placement,
+        streams: Sequence[int],
+        cleanup: ExitStack,
+    ) -> None:
         if (program := find_bubblewrap()) is None:
             raise RunFailed("crashed", NOT_INSTALLED)
         command = _make_reachable(program, layout)
@@ -102,7 +110,8 @@ class Bubblewrap:
         if not spec.has_host_system:  # without these, bash would load the buyer's modules for users
             options += ["--setenv", "SHELL", SHELL, "--setenv", "HOME", spec.home]
         options += ["--info-fd", "6", "--seccomp", "7"]
-        call_filter = build_filter(platform.machine(), compute_allocation_limit(spec))
+        machine = platform.machine()
+        call_filter = build_filter(machine, compute_allocation_limit(spec), may_bind=spec.is_pinned)
         with ExitStack() as inherited:
             seccomp_fd = _make_memory_file(call_filter, inherited)
             arguments_fd = _make_memory_file(os.fsencode("\0".join(options) + "\0"), inherited)
@@ -116,10 +125,11 @@ class Bubblewrap:
                 self.shell_control = cleanup.enter_context(ours)
                 descriptors.append(inherited.enter_context(theirs).fileno())
             self.programs: program_watch.ProgramWatch | None = None
-            tether = None
+            shown_calls = [BIND] if spec.is_pinned else []
             if spec.watched_environment is not None:
                 self.programs = program_watch.ProgramWatch(spec.watched_environment)
-                tether = inherited.enter_context(Tether(programs=False))
+                shown_calls += program_watch.CALLS
+            tether = inherited.enter_context(Tether(programs=False)) if shown_calls else None
             channels = tether.descriptors if tether else ()
             fuse: tuple[int, ...] = ()
             if spec.supply is not None:
@@ -127,7 +137,7 @@ class Bubblewrap:
                 cleanup.callback(spec.supply.server.close)
             plan = {
                 "fuse": (layout.fuse_folder, *fuse) if fuse else (),
-                "watch": channels and (*channels, *program_watch.build_filter()),
+                "watch": channels and (*channels, *plan_listener(machine, shown_calls)),
                 "command": [command, "--args", "8", *name_program(spec, SHELL), START_SCRIPT],
                 "descriptors": descriptors,
                 "owner": get_container_uid_gid(),
@@ -151,7 +161,7 @@ class Bubblewrap:
                 start_new_session=True,
             )
             if tether:
-                tether.attach(self.process.pid, self.programs)
+                tether.attach(self.process.pid, self.programs, {BIND: placement.bind})
         cleanup.enter_context(self.process)
 
     async def wait_ready(self) -> int:

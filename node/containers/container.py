@@ -19,6 +19,7 @@ from node.containers.cores import CpuLease
 from node.containers.disk import DiskQuota
 from node.containers.layout import Layout
 from node.containers.owners_files import OWNERS_FILES
+from node.containers.placement import Placement
 from node.containers.ports import Ports
 from node.containers.processes import Processes
 from node.containers.script import PROXY_PORT
@@ -26,11 +27,9 @@ from node.containers.shells import Shells
 from node.containers.spec import Spec
 from node.containers.steps import Steps
 from node.containers.usage import Usage
-from node.machine.held_time import HeldTime
 from node.machine.priority import Priority, apply_priority
 from node.machine.process_accounting import PROCESS_GONE_ERRORS
 from node.native import folders
-from node.work.throttle import pin_threads
 
 START_SECONDS_MAX = 60.0
 _POLL_S = 0.1
@@ -64,9 +63,10 @@ class Container:
         processes: Processes,
         disk: DiskQuota,
         lease: CpuLease,
+        placement: Placement,
     ) -> None:
         self._lease = lease
-        self._pinned_cpus = frozenset[int]()
+        self._placement = placement
         self._spec = spec
         self._bubblewrap = bubblewrap
         self._processes = processes
@@ -108,12 +108,11 @@ class Container:
     def read_cpus(self) -> frozenset[int]:
         return self._lease.read_cpus()
 
-    def _follow_lease(self) -> None:
-        """Move the processes if the container's CPUs have changed."""
-        if self._spec.is_pinned and (cpus := self.read_cpus()) != self._pinned_cpus:
-            self._pinned_cpus = cpus
-            for _ in range(2):  # processes may fork meanwhile
-                pin_threads(HeldTime(self.pid, 1).list_thread_ids(), cpus)
+    def displace(self, cpus: frozenset[int] | None) -> None:
+        """Run on these CPUs instead of the usual ones, until a call with None."""
+        if not self._has_ended and cpus != self._placement.displaced_to:
+            self._placement.displaced_to = cpus
+            self._placement.follow()
 
     def kill(self) -> None:
         if not self._has_ended:
@@ -140,7 +139,7 @@ class Container:
             self._lease.release()
             return
         self._lease.hold()
-        self._follow_lease()
+        self._placement.follow()
         # Children resume first, so that a shell does not see its job stopped.
         for pid in sorted(self._processes.list_ids(), reverse=True):
             self._processes.send_signal(pid, signal.SIGCONT)
@@ -248,7 +247,7 @@ class Container:
             if self._is_frozen:
                 self._keep_frozen()
             else:
-                self._follow_lease()
+                self._placement.follow()
 
     def _keep_frozen(self) -> None:
         self._signal_all(signal.SIGSTOP)
@@ -279,11 +278,11 @@ async def _close_in_thread(cleanup: ExitStack) -> None:
         await trio.to_thread.run_sync(cleanup.close)
 
 
-def _prepare(spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> tuple[Layout, DiskQuota]:
+def _prepare(spec: Spec, placement: Placement, cleanup: ExitStack) -> tuple[Layout, DiskQuota]:
     spec.scratch.mkdir(parents=True, exist_ok=True)
     spec.scratch.chmod(0o700)
     cleanup.callback(folders.remove, spec.scratch)
-    layout = Layout(spec, cpus, cleanup)
+    layout = Layout(spec, placement.render_files(), cleanup)
     return layout, DiskQuota(spec, [*layout.temporary, *(cache.source for cache in spec.caches)])
 
 
@@ -314,17 +313,18 @@ async def _start(spec: Spec, streams: Sequence[int], stack: AsyncExitStack) -> C
     lease = CpuLease(own_count if spec.is_pinned else 0, cpus, spec.borrows_up_to, spec.reserves)
     lease.hold()
     stack.callback(lease.release)
+    placement = Placement(spec, lease)
     if spec.is_pinned:
-        cpus = tuple(sorted(lease.read_cpus()))
+        cpus = tuple(sorted(placement.cpus))
     cleanup = ExitStack()
     stack.push_async_callback(_close_in_thread, cleanup)
-    layout, disk = await trio.to_thread.run_sync(_prepare, spec, cpus, cleanup)
-    bubblewrap = Bubblewrap(spec, layout, streams, cleanup)
+    layout, disk = await trio.to_thread.run_sync(_prepare, spec, placement, cleanup)
+    bubblewrap = Bubblewrap(spec, layout, placement, streams, cleanup)
     stack.push_async_callback(bubblewrap.end)
-    init_pid = await bubblewrap.wait_ready()
+    placement.init_pid = init_pid = await bubblewrap.wait_ready()
     cleanup.callback(_reap, init_pid)
     processes = Processes(init_pid, cleanup)
-    container = Container(spec, bubblewrap, processes, disk, lease)
+    container = Container(spec, bubblewrap, processes, disk, lease, placement)
     stack.push_async_callback(container.end)
     # Once process 1 sleeps, it has asked the kernel to kill it with its parent.
     await _poll_until(lambda: processes.read(_INIT_PID).state == b"S")

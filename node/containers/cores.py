@@ -4,7 +4,10 @@ import os
 import re
 from collections import Counter
 from collections.abc import Sequence
+from functools import cache
 from pathlib import Path
+
+from node.containers.spec import Spec
 
 _CONTAINERS_BY_CPU = Counter[int]()
 """The number of this node's containers on each CPU."""
@@ -60,13 +63,22 @@ class CpuLease:
         return frozenset([*self._own, *idle[: max(0, self._borrows_up_to - held_count)]])
 
 
+def has_own_cpus(spec: Spec) -> bool:
+    """Whether a container's CPUs tell its number of cores. An owner may sell more than exist."""
+    return spec.is_pinned and spec.cores <= len(spec.priority.cpus or os.sched_getaffinity(0))
+
+
+@cache
+def _read_first_entry() -> str:
+    return Path("/proc/cpuinfo").read_text().partition("\n\n")[0]
+
+
 def render_cpu_files(count: int, cpus: Sequence[int]) -> dict[str, str]:
     """The texts, by path, of the system's files for a machine of `count` CPUs that has `cpus`."""
     others = [cpu for cpu in range(count) if cpu not in cpus]
     shown = sorted([*cpus, *others][:count])
     # Copy the first CPU's entry, with new numbers in lines such as "cpu cores : 8".
-    template = Path("/proc/cpuinfo").read_text().partition("\n\n")[0]
-    template = re.sub(r"(?m)^((?:siblings|cpu cores)\s*:).*", rf"\1 {count}", template)
+    template = re.sub(r"(?m)^((?:siblings|cpu cores)\s*:).*", rf"\1 {count}", _read_first_entry())
     entries = [
         re.sub(r"(?m)^((?:processor|core id)\s*:).*", rf"\1 {cpu}", template) for cpu in shown
     ]

@@ -142,21 +142,25 @@ def _stage(sources: list[str]) -> None:
         os.close(descriptor)
 
 
-def _hand_over_listener(channel: int, seccomp_call: int, bpf: bytes) -> None:
-    """Install the filter of `program_watch`, and send the node its listener.
+def _hand_over_listener(channel: int, seccomp_call: int, bpf: bytes, fallback: bytes) -> None:
+    """Install a filter that shows the node some calls, and send the node its listener.
 
-    That fails if an engine holds the one listener that a process can have. The node then learns
-    of no program, and reports them as unknown.
+    That fails if an engine holds the one listener that a process can have. The `fallback` then
+    keeps the command on its CPUs, and the node reports its programs as unknown.
     """
     import ctypes
     import socket
     import struct
 
-    instructions = ctypes.create_string_buffer(bpf)
-    program = struct.pack("HP", len(bpf) // _INSTRUCTION_BYTES, ctypes.addressof(instructions))
+    def install(code: bytes, flags: int) -> int:
+        instructions = ctypes.create_string_buffer(code)
+        program = struct.pack("HP", len(code) // _INSTRUCTION_BYTES, ctypes.addressof(instructions))
+        numbers = map(ctypes.c_long, (seccomp_call, _SET_FILTER, flags))
+        return int(ctypes.CDLL(None).syscall(*numbers, program))
+
     _call_libc("give up new privileges", "prctl", _SET_NO_NEW_PRIVS, 1, 0, 0, 0)
-    numbers = map(ctypes.c_long, (seccomp_call, _SET_FILTER, _NEW_LISTENER))
-    listener = ctypes.CDLL(None).syscall(*numbers, program)
+    if (listener := install(bpf, _NEW_LISTENER)) < 0 and install(fallback, 0):
+        raise OSError("cannot filter system calls")
     with socket.socket(fileno=channel) as node:
         if listener >= 0:
             socket.send_fds(node, [b"\0"], [listener])

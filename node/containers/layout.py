@@ -1,7 +1,7 @@
 """Lays out a container's file system, as options for bubblewrap."""
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path, PurePosixPath
@@ -19,7 +19,6 @@ from econode.formats.commands.container_paths import (
 )
 from econode.selling.calling import RunFailed
 from node.containers import gpus, granted_folders, host_programs, image_mounts
-from node.containers.cores import render_cpu_files
 from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
 from node.containers.mount_points import chown_to_container, prepare_mount_point
@@ -58,7 +57,7 @@ class Layout:
     `cleanup` removes the mount points that were added to the buyer's folder.
     """
 
-    def __init__(self, spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> None:
+    def __init__(self, spec: Spec, cpu_files: Mapping[str, str], cleanup: ExitStack) -> None:
         self._spec = spec
         self.options: list[str] = []
         self.sources: list[str] = []
@@ -93,7 +92,7 @@ class Layout:
         else:
             hidden = self._add_host_system()
         self._add_kernel_files(hidden)
-        contents = {x: text.encode() for x, text in render_cpu_files(spec.cores, cpus).items()}
+        contents = {x: text.encode() for x, text in cpu_files.items()}
         for target, content in {START_SCRIPT: render_start_script(spec), **contents}.items():
             source = spec.scratch / os.path.basename(target)
             _write(source, content)

@@ -7,7 +7,6 @@ modules that an interpreter only reads. No right depends on what is seen here.
 
 import hashlib
 import os
-import platform
 import re
 from collections.abc import Callable, Sequence
 from functools import lru_cache
@@ -17,27 +16,12 @@ from econode.folders.chunking import Stamp, make_stamp
 from econode.formats.commands.container_paths import is_system_path, is_within
 from node.containers.spec import SYSTEM_PATH, Mount
 from node.native import folders
-from node.native.system_calls import answer, find_number, pack_steps
 
-_CALLS = ("execve:59:221", "exit_group:231:94")
-_SECCOMP = "seccomp:317:277"
-_LOAD = 0x20
-_IF_EQUAL = 0x15
-_ALLOW = 0x7FFF0000
-_NOTIFY = 0x7FC00000
+CALLS = ("execve:59:221", "exit_group:231:94")
 _CODE_MAPPING = re.compile(rb"^\S+ ..x. \S+ \S+ \S+ +(/.*)$", re.MULTILINE)
 """Captures the path in a line of /proc/PID/maps: `7f00-7f10 r-xp 0 08:01 42 /usr/bin/awk`."""
 _ARGUMENT_BYTES_MAX = 4_096
 _PATHS_MAX = 10_000
-
-
-def build_filter() -> tuple[int, bytes]:
-    """The number of the system call `seccomp`, and the filter that the launcher gives it."""
-    machine = platform.machine()
-    steps = [(_LOAD, 0, 0, 0)]
-    for call in _CALLS:
-        steps += [(_IF_EQUAL, 0, 1, find_number(call, machine)), answer(_NOTIFY)]
-    return find_number(_SECCOMP, machine), pack_steps([*steps, answer(_ALLOW)])
 
 
 class ProgramWatch:

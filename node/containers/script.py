@@ -8,6 +8,7 @@ import shlex
 from collections.abc import Mapping, Sequence
 
 from econode.selling.calling import RunFailed
+from node.containers.cores import has_own_cpus
 from node.containers.host_programs import ENV, GPU_FOLDER, NICE, SHELL, find_setsid, name_program
 from node.containers.spec import SYSTEM_PATH, Spec
 from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
@@ -15,8 +16,9 @@ from node.machine.gpus import VISIBLE_DEVICES_VARIABLE
 USER = "econode"
 PROXY_PORT = 3128
 _THREAD_COUNTS = ("OMP_NUM_THREADS", "PYTHON_CPU_COUNT")
-"""The variables that are set to the number of cores. OpenBLAS, MKL and `nproc` follow the first,
-so a program that lowers it still controls them.
+"""The variables that give the number of cores where the CPUs do not, and in a checked run, whose
+threads must not depend on the owner's load. Elsewhere they would overrule a binding. OpenBLAS, MKL
+and `nproc` follow the first, so a program that lowers it still controls them.
 """
 _PROXIES = ("http_proxy", "https_proxy", "HTTP_PROXY", "HTTPS_PROXY")
 _EXPORTABLE = re.compile(r"(?!(E?UID|PPID|OPTIND|SHELLOPTS|BASH\w*)$)[A-Za-z_]\w*", re.ASCII)
@@ -29,7 +31,8 @@ _SPARE_PROCESSES = 16
 def _list_variables(spec: Spec) -> dict[str, str]:
     variables = {"PATH": SYSTEM_PATH, "HOME": spec.home, "LANG": "C.UTF-8", "SHELL": "/bin/sh"}
     variables |= dict.fromkeys(("USER", "LOGNAME"), spec.account.name if spec.account else USER)
-    variables |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
+    if spec.watched_environment is not None or not has_own_cpus(spec):
+        variables |= dict.fromkeys(_THREAD_COUNTS, str(spec.cores))
     if spec.has_network:
         variables |= dict.fromkeys(_PROXIES, f"http://127.0.0.1:{PROXY_PORT}")
         variables |= dict.fromkeys(("no_proxy", "NO_PROXY"), f"localhost,127.0.0.1,::1,{USER}")

@@ -4,8 +4,16 @@ The tables write a call as NAME:NUMBER ON X86_64:NUMBER ON AARCH64.
 """
 
 import errno
+from collections.abc import Sequence
 
-from node.native.system_calls import MACHINES, answer, branch_on, index_by_number, pack_steps
+from node.native.system_calls import (
+    MACHINES,
+    answer,
+    branch_on,
+    find_number,
+    index_by_number,
+    pack_steps,
+)
 
 _REFUSED = """
     unshare:272:97 setns:308:268 mount:165:40 umount2:166:39 pivot_root:155:41 chroot:161:51
@@ -24,13 +32,19 @@ _ABSENT = """
     msgget:68:186 semget:64:190 memfd_secret:447:447 vmsplice:278:75
 """
 """Calls whose arguments a filter cannot read, or which hold memory that the node cannot count."""
-_IGNORED = "sched_setaffinity:203:122 ioprio_set:251:30"
-"""Calls that do nothing and report success, since OpenMP and MPI end if they cannot pin threads."""
+_IGNORED = "ioprio_set:251:30"
+BIND = "sched_setaffinity:203:122"
+"""Unless the node carries it out, it does nothing and reports success: OpenMP and MPI end if they
+cannot bind threads.
+"""
+_SECCOMP = "seccomp:317:277"
+_NEW_LISTENER = 8
 _NEWEST_CALL = 456
 _LOAD = 0x20
 _IF_EQUAL = 0x15
 _IF_ABOVE = 0x25
 _ALLOW = 0x7FFF0000
+_NOTIFY = 0x7FC00000
 _ERROR = 0x00050000
 _KILL_PROCESS = 0x80000000
 _ALL_BITS = 0xFFFFFFFF
@@ -66,8 +80,24 @@ def _bound_fallocate(bytes_max: int) -> list[tuple[int, int, int, int]]:
     ]
 
 
-def build_filter(machine: str, allocation_bytes_max: int) -> bytes:
-    """Build the BPF program for the architecture `machine`, with this limit on each `fallocate`."""
+def plan_listener(machine: str, calls: Sequence[str]) -> tuple[int, bytes, bytes]:
+    """For the launcher: the number of the call `seccomp`, the filter that shows the node `calls`,
+    and the one that replaces it if there can be no listener."""
+
+    def build(shown: Sequence[str], action: int) -> bytes:
+        steps = [(_LOAD, 0, 0, 0)]
+        for number in index_by_number(shown, machine):
+            steps += [(_IF_EQUAL, 0, 1, number), answer(action)]
+        return pack_steps([*steps, answer(_ALLOW)])
+
+    return find_number(_SECCOMP, machine), build(calls, _NOTIFY), build([BIND], _ERROR)
+
+
+def build_filter(machine: str, allocation_bytes_max: int, *, may_bind: bool) -> bytes:
+    """Build the BPF program for the architecture `machine`, with this limit on each `fallocate`.
+
+    With `may_bind`, a filter of `plan_listener` must decide about `BIND`.
+    """
     refusal = _ERROR | errno.EPERM
     absence = _ERROR | errno.ENOSYS
     fake_success = _ERROR  # errno 0
@@ -89,6 +119,10 @@ def build_filter(machine: str, allocation_bytes_max: int) -> bytes:
         "ptrace:101:117": branch_on([(2, _ALL_BITS, (1,))], refusal, _ALLOW),
         "process_vm_writev:311:271": branch_on([(0, _ALL_BITS, (1,))], refusal, _ALLOW),
     }
+    if may_bind:  # if the node lost its listener, one of the command's could approve any binding
+        bodies[_SECCOMP] = branch_on([(2, _NEW_LISTENER, (0,))], _ALLOW, _ERROR | errno.EBUSY)
+    else:
+        bodies[BIND] = [answer(fake_success)]
     # An instruction is (opcode, jump if true, jump if false, operand).
     load_architecture = (_LOAD, 0, 0, 4)
     load_call_number = (_LOAD, 0, 0, 0)

@@ -1,7 +1,8 @@
 """Controls a sandbox's child processes: they die with the node, and can signal only each other.
 
 This is the node's side of both mechanisms; `confinement.py` has the sandbox's side. A process can
-have only one seccomp listener, so the one for signals also serves `access_watch.py`.
+have only one seccomp listener, so the one for signals also serves `access_watch.py`. A container's
+serves its `program_watch.py` and `placement.py`.
 """
 
 import ctypes
@@ -13,7 +14,7 @@ import socket
 import struct
 import threading
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Protocol, Self
@@ -32,6 +33,13 @@ _CONTINUE = 1
 _SIGNAL_PAUSE_S = 0.001
 _BURST_REQUESTS, _BURST_PAUSE_S = 256, 0.005
 """The node pauses after so many requests, so that a flood slows the function and not the node."""
+_DEPUTY_SHARE = 0.2
+"""The share of a core that the calls which the node carries out may take."""
+
+Deputy = Callable[[int, Sequence[int], Callable[[], bool]], int]
+"""Carries out a system call in the kernel's place, and returns an errno or 0. It gets the thread,
+the arguments, and a test whether the thread still waits. It must not raise.
+"""
 
 
 class Watch(Protocol):
@@ -62,13 +70,16 @@ class Tether:
         """Pass descriptors to a process that cannot inherit them."""
         socket.send_fds(self._node_end, [b"\0"], descriptors)
 
-    def attach(self, leader: int, watch: Watch | None = None) -> None:
+    def attach(
+        self, leader: int, watch: Watch | None = None, deputies: Mapping[str, Deputy] | None = None
+    ) -> None:
         """Start answering the listener of the process group of `leader`, the sandbox's first
         process. Call this after that process has been started. `watch` is closed at its end.
         """
         self._sandbox_end.close()
         channel = socket.socket(fileno=self._node_end.detach())
-        threading.Thread(target=_serve, args=(channel, leader, watch), daemon=True).start()
+        arguments = channel, leader, watch, deputies or {}
+        threading.Thread(target=_serve, args=arguments, daemon=True).start()
 
     def close(self) -> None:
         self._node_end.close()
@@ -83,7 +94,9 @@ class Tether:
         self.close()
 
 
-def _serve(channel: socket.socket, group: int, watch: Watch | None) -> None:
+def _serve(
+    channel: socket.socket, group: int, watch: Watch | None, deputies: Mapping[str, Deputy]
+) -> None:
     try:
         listeners: list[int] = []
         with channel, suppress(ConnectionError):  # the process did not start
@@ -91,15 +104,18 @@ def _serve(channel: socket.socket, group: int, watch: Watch | None) -> None:
         for descriptor in listeners:
             with open(descriptor, "rb", buffering=0):
                 os.set_inheritable(descriptor, False)
-                _answer_requests(descriptor, group, watch)
+                _answer_requests(descriptor, group, watch, deputies)
     finally:
         if watch is not None:
             watch.close()
 
 
-def _answer_requests(listener: int, group: int, watch: Watch | None) -> None:
+def _answer_requests(
+    listener: int, group: int, watch: Watch | None, deputies: Mapping[str, Deputy]
+) -> None:
     """Answer a process group's requests, until its last process has exited."""
     watched = index_by_number(WATCHED, os.uname().machine)
+    deputed = index_by_number(deputies, os.uname().machine)
     poller = select.poll()
     poller.register(listener, select.POLLIN)
     count = 0
@@ -112,13 +128,19 @@ def _answer_requests(listener: int, group: int, watch: Watch | None) -> None:
             fcntl.ioctl(listener, _RECEIVE, request)
             request_id, caller, syscall_number, *arguments = _REQUEST.unpack(request)
             respond = partial(_respond, listener, request_id)
+            is_waiting = partial(_is_waiting, listener, request_id)
+            if syscall_number in deputed:
+                began_s = time.thread_time()
+                with suppress(OSError):  # an interrupted call earns the pause too
+                    respond(deputies[deputed[syscall_number]](caller, arguments, is_waiting))
+                time.sleep((time.thread_time() - began_s) / _DEPUTY_SHARE)
+                continue
             if syscall_number not in watched:
                 _decide_signal(respond, group, caller, syscall_number, arguments)
                 time.sleep(_SIGNAL_PAUSE_S)
                 continue
             is_refused = WATCHED[watched[syscall_number]].is_refused
             if watch is not None:
-                is_waiting = partial(_is_waiting, listener, request_id)
                 is_refused = watch.inspect(caller, watched[syscall_number], arguments, is_waiting)
             if is_refused:
                 respond(errno.EPERM)

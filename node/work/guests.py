@@ -21,7 +21,7 @@ from node.machine.owner_load import STAT
 from node.machine.priority import NORMAL, Priority, yields_to_all_programs
 from node.work.context import RunContext
 from node.work.limits import count_workers
-from node.work.throttle import Affinity, Throttle
+from node.work.throttle import Affinity, SelfPlacing, Throttle
 
 RESERVE_PART = 10
 """Guests must leave 1/RESERVE_PART of the machine's memory available to the owner."""
@@ -241,12 +241,12 @@ class Guests:
         visit: Visit,
         pid: int,
         read_memory_bytes: Callable[[], int] | None = None,
-        read_cpus: Callable[[], frozenset[int]] | None = None,
+        placing: SelfPlacing | None = None,
     ) -> Iterator[None]:
         """Meter the process `pid` and its descendants during the block, which is one call.
 
         A runner that can freeze must give `read_memory_bytes`, and one that moves its processes
-        among the cores must give `read_cpus`.
+        among the cores must give `placing`.
         """
         if self._memory_bytes_max:
             needs = visit.context.terms.needs
@@ -258,7 +258,7 @@ class Guests:
         else:  # the owner has asked for no protection
             yield
             return
-        affinity = Affinity(lambda: meter.list_thread_ids() if meter else [], read_cpus)
+        affinity = Affinity(lambda: meter.list_thread_ids() if meter else [], placing)
         watch = _Watch(visit, meter, read_memory_bytes, visit.frozen_s, affinity)
         self._watches.append(watch)
         self._watching.set()

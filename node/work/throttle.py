@@ -8,6 +8,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from typing import Protocol
 
 from node.machine.owner_load import CpuTimes, list_owners_cpus, read_cpu_times
 
@@ -63,15 +64,23 @@ class Throttle:
         return shared_first[: len(self._shared_cpus)]
 
 
+class SelfPlacing(Protocol):
+    """A run that moves its own threads among the cores."""
+
+    def read_cpus(self) -> frozenset[int]: ...
+
+    def displace(self, cpus: frozenset[int] | None) -> None: ...
+
+
 class Affinity:
     """Moves the threads of one run among the cores. `list_threads` lists parents first."""
 
     def __init__(
         self,
         list_threads: Callable[[], list[int]],
-        read_cpus: Callable[[], frozenset[int]] | None = None,
+        placing: SelfPlacing | None = None,
     ) -> None:
-        self._read_cpus = read_cpus
+        self._placing = placing
         self._list_threads = list_threads
         self._usual: frozenset[int] = frozenset()
         self._is_moved = False
@@ -79,8 +88,8 @@ class Affinity:
     def read_usual_cpus(self) -> frozenset[int]:
         """The cores that the run has while it is not moved."""
         threads = self._list_threads()
-        if self._read_cpus is not None:
-            self._usual = self._read_cpus()
+        if self._placing is not None:
+            self._usual = self._placing.read_cpus()
         elif threads and not self._is_moved:
             with suppress(ProcessLookupError):
                 # A container pins only its innermost processes.
@@ -88,15 +97,17 @@ class Affinity:
         return self._usual
 
     def move_to(self, cpus: frozenset[int]) -> None:
-        if cpus != self._usual or self._is_moved:
-            pin_threads(self._list_threads(), cpus)
+        if self._placing is not None:
+            self._placing.displace(cpus if cpus != self._usual else None)
+        elif cpus != self._usual or self._is_moved:
+            _pin_threads(self._list_threads(), cpus)
         self._is_moved = cpus != self._usual
 
     def restore(self) -> None:
         self.move_to(self._usual)
 
 
-def pin_threads(threads: Iterable[int], cpus: frozenset[int]) -> None:
+def _pin_threads(threads: Iterable[int], cpus: frozenset[int]) -> None:
     for thread in threads:
         # The thread may have ended or changed its user, or the cores may have gone offline.
         with suppress(OSError):

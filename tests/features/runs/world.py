@@ -39,6 +39,7 @@ class Processes:
     def __init__(self, turn, threads, signals):
         self._turn, self._threads, self.send_signal = turn, threads, signals.append
         self.count_runnable, self.read_cpus = lambda: threads, frozenset
+        self.displace = lambda _: None
         self.set_frozen = lambda _: None
 
     @property

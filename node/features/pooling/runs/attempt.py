@@ -88,7 +88,7 @@ class Attempt:
         """Time, watch and freeze the run's processes during the block."""
         run = self.run
         watch = self._executor.guests.watch(
-            self.visit, container.pid, lambda: container.memory_bytes, container.read_cpus
+            self.visit, container.pid, lambda: container.memory_bytes, container
         )
 
         def set_frozen(is_frozen: bool) -> None:
