@@ -207,6 +207,7 @@ class Layout:
     def _add_kernel_files(self, hidden: list[str]) -> None:
         self._show((*_HARDWARE, *(gpus.SYSTEM_FILES if self.devices else ())))
         self.options += ["--proc", "/proc", "--dev", "/dev"]
+        self.options += ["--dir", "/sys/class/net"]  # or UCX prints an error into the output
         for path in (*hidden, "/dev/shm"):
             self.options += ["--tmpfs", path]
         for path in _MASKED:

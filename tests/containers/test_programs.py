@@ -25,6 +25,7 @@ JAVA = "class A { public static void main(String[] a) { System.out.println(7); }
 PROGRAMS = {
     "cat": ("cat /dev/stdin >/dev/stdout", "given"),
     "whoami": ("whoami; touch ~/a /tmp/a /var/tmp/a /dev/shm/a", "econode"),
+    "ls": ("ls /sys/class/net", ""),
     "awk": ("awk 'BEGIN { print 7 }'", "7"),
     "yes": ("yes | head -1", "y"),
     "timeout": ("timeout 0.01 sleep infinity || echo $?", "124"),
