@@ -23,8 +23,9 @@ FILES = {
 }
 OWNERS = {"root": 0, "home/ann": 1001, "home/bob": 1002, "opt/home": 1001}
 ADDED = (
-    *("LANG", "SHELL", "TZ", "HF_HUB_OFFLINE", "OMP_NUM_THREADS", "PYTHON_CPU_COUNT"),
+    *("LANG", "SHELL", "TZ", "HF_HUB_OFFLINE", "OMPI_MCA_mpi_yield_when_idle"),
     *("OMPI_MCA_rmaps_base_oversubscribe", "PRTE_MCA_rmaps_default_mapping_policy"),
+    "PRTE_MCA_prte_set_default_slots",
 )
 """The variables that Econode adds, besides PWD, USER and LOGNAME."""
 AS_ROOT = {"uid": "1000", "gid": "1000"}

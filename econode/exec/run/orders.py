@@ -12,13 +12,8 @@ from econode.formats.commands.messages import Done, Order
 from econode.formats.commands.queue_messages import NO_BID
 from econode.formats.commands.revisions import REVISION
 from econode.formats.commands.steps import WORKSPACE_ARGV
+from econode.machine.machine_size import count_cores
 from econode.schemas.commands import CommandBid
-
-_MAY_OVERSUBSCRIBE = {
-    "OMPI_MCA_rmaps_base_oversubscribe": "1",
-    "PRTE_MCA_rmaps_default_mapping_policy": ":oversubscribe",
-}
-"""For Open MPI 4 and 5, which count CPUs at each `mpirun`. Borrowed ones may be gone by then."""
 
 
 class Zone(NamedTuple):
@@ -50,6 +45,20 @@ def count_cores_to_buy(options: Options, bid: CommandBid) -> int:
     return bid.cores if borrows_cores(options) else options.cores or bid.free_cores or bid.cores
 
 
+def _allow_mpi_ranks(count: int) -> dict[str, str]:
+    """Open MPI counts CPUs at each `mpirun`, and borrowed ones may be gone by then.
+
+    Its release 5 binds no rank if it may oversubscribe, so each would get more threads than at
+    home. With slots and a mapping by node, it binds them whenever the CPUs suffice.
+    """
+    return {
+        "OMPI_MCA_rmaps_base_oversubscribe": "1",  # for release 4
+        "PRTE_MCA_prte_set_default_slots": str(count),
+        "PRTE_MCA_rmaps_default_mapping_policy": "node",
+        "OMPI_MCA_mpi_yield_when_idle": "1",  # ranks may come to share a CPU
+    }
+
+
 def make_order(
     options: Options,
     job: bytes,
@@ -66,7 +75,7 @@ def make_order(
     pairs = {
         **environment.variables,
         **({"PYTHONUNBUFFERED": "1"} if options.is_detached else {}),
-        **(_MAY_OVERSUBSCRIBE if borrows else {}),
+        **(_allow_mpi_ranks(max(bid.cores, count_cores())) if borrows else {}),
         **variables,
         **options.variables,
         "TZ": site.zone.name,
