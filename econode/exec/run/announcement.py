@@ -38,11 +38,11 @@ def _describe_terms(bid: CommandBid, cores: int, borrows: bool, starts_later: bo
 
 
 def _describe_borrowing(bid: CommandBid, starts_later: bool) -> Text:
-    """A command counts only the cores that nobody else has reserved at its start."""
+    """A command starts on the cores that other work leaves, whether that gave a number or not."""
     if starts_later or bid.wait_s or not bid.free_cores:
         return f"those of its {bid.cores} cores that are then free"
     size = "1 core" if bid.free_cores == 1 else f"up to {bid.free_cores} cores"
     if bid.free_cores < bid.cores:
         waiting = flag("--cores", bid.cores) + " waits for all"
-        return f"{size} (others have reserved the rest; " + waiting + ")"
+        return f"{size} (other work is using the rest; " + waiting + ")"
     return size

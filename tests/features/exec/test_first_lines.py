@@ -30,12 +30,12 @@ display.ask("Send it?")"""
     ("free", "wait_s", "expected"),
     [
         (4, 0, "on up to 4 cores,"),
-        (3, 0, "on up to 3 cores (others have reserved the rest; --cores 4 waits for all)"),
+        (3, 0, "on up to 3 cores (other work is using the rest; --cores 4 waits for all)"),
         (1, 0, "on 1 core ("),
         (0, 60, "on those of its 4 cores that are then free"),
     ],
 )
-def test_the_first_line_names_no_core_that_another_job_has_reserved(free, wait_s, expected):
+def test_the_first_line_names_no_core_that_other_work_uses(free, wait_s, expected):
     bid = CommandBid("peer", None, "", cores=4, free_cores=free, wait_s=wait_s)
     assert str(_describe_terms(bid, 4, borrows=True)).startswith(expected)
 

@@ -62,7 +62,9 @@ _BEGINS_ANEW = (
 )
 _PORT_POLL_SECONDS = 2.0
 _EPHEMERAL_PORTS_FROM = 32_768
-"""A program that lets the system choose its port mostly talks to itself, as MPI does."""
+"""A program that lets the system choose its port mostly talks to itself."""
+_MPI_PORTS = range(1_024, 1_224)
+"""Each rank of Open MPI listens on the first free port from 1024."""
 _MACHINE_FAULTS = (errno.EIO, errno.ENOSPC, errno.EROFS)
 _to_thread = trio.to_thread.run_sync
 
@@ -385,7 +387,8 @@ def count_promised_gpus(order: Order) -> int:
 async def _name_first_port(run: HostedRun, container: Container) -> None:
     while True:
         await trio.sleep(_PORT_POLL_SECONDS)
-        port = min(await _to_thread(container.ports.list_listening), default=_EPHEMERAL_PORTS_FROM)
+        listening = await _to_thread(container.ports.list_listening)
+        port = min(listening.difference(_MPI_PORTS), default=_EPHEMERAL_PORTS_FROM)
         if port < _EPHEMERAL_PORTS_FROM:
             job = run.record.job.hex()[:12]
             with suppress(OSError):  # the command's own output reports a full disk
