@@ -52,7 +52,7 @@ class Segments:
         with ours, theirs, FileIO(self._open_namespace()) as namespace:
             done = subprocess.run(
                 [sys.executable, "-IS", namespace_tool.__file__, str(namespace.fileno()), _TABLE],
-                stdin=theirs,
+                stdin=theirs.fileno(),
                 capture_output=True,
                 check=False,
                 pass_fds=[namespace.fileno()],

@@ -67,7 +67,8 @@ EXCESSES = {
     "mapping": ("f = mmap.mmap(-1, 60 << 20)" + FILL, MEMORY),
     "detached segments": (f"{SEGMENT}for _ in range(60): libc.shmdt(fill_segment(2**20))", MEMORY),
     "removed segments": (
-        SEGMENT + "for _ in 'a' * 60: fill_segment(2**20, 7); libc.shmctl(libc.shmget(7, 0, 0), 0, 0)",
+        SEGMENT
+        + "for _ in 'a' * 60: fill_segment(2**20, 7); libc.shmctl(libc.shmget(7, 0, 0), 0, 0)",
         MEMORY,
     ),
     "last thread": (
