@@ -67,8 +67,10 @@ EXCESSES = {
     "mapping": ("f = mmap.mmap(-1, 60 << 20)" + FILL, MEMORY),
     "detached segments": (f"{SEGMENT}for _ in range(60): libc.shmdt(fill_segment(2**20))", MEMORY),
     "removed segments": (
-        SEGMENT
-        + "for _ in 'a' * 60: fill_segment(2**20, 7); libc.shmctl(libc.shmget(7, 0, 0), 0, 0)",
+        (
+            f"{SEGMENT}n = libc.shmget(0, 60 << 20, 0o1600); address = libc.shmat(n, None, 0)\n"
+            "libc.shmctl(n, 0, None); ctypes.memset(address, 1, 60 << 20)"
+        ),
         MEMORY,
     ),
     "last thread": (
