@@ -1,7 +1,7 @@
 """Lays out a container's file system, as options for bubblewrap."""
 
 import os
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping
 from contextlib import ExitStack
 from itertools import count
 from pathlib import Path, PurePosixPath
@@ -20,7 +20,6 @@ from econode.formats.commands.container_paths import (
 )
 from econode.selling.calling import RunFailed
 from node.containers import gpus, granted_folders, host_programs, image_mounts
-from node.containers.cores import render_cpu_files
 from node.containers.host_etc import read_host_etc
 from node.containers.launcher import STAGE
 from node.containers.layers import make_folders
@@ -62,7 +61,7 @@ class Layout:
     `cleanup` removes the mount points that were added to the buyer's folder.
     """
 
-    def __init__(self, spec: Spec, cpus: Sequence[int], cleanup: ExitStack) -> None:
+    def __init__(self, spec: Spec, cpu_files: Mapping[str, str], cleanup: ExitStack) -> None:
         self._spec = spec
         self.options: list[str] = []
         self.sources: list[str] = []
@@ -99,7 +98,7 @@ class Layout:
         else:
             hidden = self._add_host_system()
         self._add_kernel_files(hidden)
-        contents = {x: text.encode() for x, text in render_cpu_files(spec.cores, cpus).items()}
+        contents = {x: text.encode() for x, text in cpu_files.items()}
         for target, content in {START_SCRIPT: render_start_script(spec), **contents}.items():
             source = spec.scratch / os.path.basename(target)
             _write(source, content)
@@ -232,6 +231,7 @@ class Layout:
     def _add_kernel_files(self, hidden: list[str]) -> None:
         self._show((*_HARDWARE, *(gpus.SYSTEM_FILES if self.devices else ())))
         self.options += ["--proc", "/proc", "--dev", "/dev"]
+        self.options += ["--dir", "/sys/class/net"]  # or UCX prints an error into the output
         for path in (*hidden, "/dev/shm"):
             self.options += ["--tmpfs", path]
         for path in _MASKED:
