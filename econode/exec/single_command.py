@@ -158,15 +158,14 @@ def _detach(job: OpenJob, placer: Placer, packer: Packer, award: _Award) -> int:
             leave_spares(job, placer, packer, award.ranking, award.cargo, bool(has_input))
         except (Problem, OSError) as error:  # it is queued all the same, so the user needs its id
             job.display.print_status(f"it stays in that queue: {error}")
-    send_rest = partial(_send_rest, job, packer, award.purchase)
+    send_rest = None
+    if supplier := packer.suppliers.get(command.seller.peer):
+        from econode.exec.run import late_system  # slow to import
+
+        history = award.cargo.shipment.project.history
+        late_system.note_unsent(history, job.short_id, supplier)
+        send_rest = partial(
+            late_system.send_rest, history, job.short_id, command, supplier, job.display
+        )
     arrange_absence(job, list(packer.parcels.values()), may_be_off, send_rest)
     return 0
-
-
-def _send_rest(job: OpenJob, packer: Packer, purchase: Purchase) -> bool:
-    if (supplier := packer.suppliers.get(purchase.command.seller.peer)) is None:
-        return True
-    from econode.exec.run.late_system import send_rest  # slow to import
-
-    history = purchase.parcel.shipment.project.history
-    return send_rest(history, job.short_id, purchase.command, supplier, job.display)

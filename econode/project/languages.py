@@ -36,11 +36,16 @@ CachedFiles = Iterator[tuple[str, str]]
 
 
 class ToolHome(NamedTuple):
-    """The folder in which a tool unpacks packages, and its path where that of home is taken."""
+    """The folder in which a tool unpacks packages, and its path where that of home is taken.
 
+    Older releases of the `program` look for the packages at `older_mounts` in it.
+    """
+
+    program: str
     variable: str
     find: Callable[[], str]
     elsewhere: str
+    older_mounts: tuple[tuple[str, str], ...] = ()
 
 
 class Cache(NamedTuple):
@@ -150,16 +155,16 @@ def _read_text(location: str) -> str:
         return decode(file.read())
 
 
+_CRATES, _OLDER_CRATES = (
+    tuple((kind, f"registry/{kind}/{folder}") for kind in ("cache", "index"))
+    for folder in _CRATES_IO_FOLDERS
+)
 _CARGO = Cache(
     "Cargo.lock",
     _list_crates,
-    tuple(
-        (kind, f"registry/{kind}/{folder}")
-        for kind in ("cache", "index")
-        for folder in _CRATES_IO_FOLDERS
-    ),
+    _CRATES,
     {"CARGO_NET_OFFLINE": "true"},
-    ToolHome("CARGO_HOME", _find_cargos_home, f"{HOME}/.cargo"),
+    ToolHome("cargo", "CARGO_HOME", _find_cargos_home, f"{HOME}/.cargo", _OLDER_CRATES),
 )
 _GO = Cache(
     "go.sum",
@@ -171,7 +176,7 @@ _GO = Cache(
         "GOFLAGS": "-modcacherw",
         "GOTOOLCHAIN": "local",
     },
-    ToolHome("GOMODCACHE", _find_gos_modules, f"{HOME}/go/pkg/mod"),
+    ToolHome("go", "GOMODCACHE", _find_gos_modules, f"{HOME}/go/pkg/mod"),
 )
 LANGUAGES = (
     Language("node", folder=b"node_modules"),

@@ -10,6 +10,7 @@ import re
 import sys
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import closing
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
@@ -36,6 +37,7 @@ _WHEEL_VARIABLES = {
     "UV_OFFLINE": "1",
 }
 _LIBRARY = re.compile(rb"\.(node|so|dylib)(\.\d+)*$")
+_Places = tuple[tuple[str, str], ...]
 
 
 def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
@@ -48,12 +50,16 @@ def list_locks(working_folder: bytes, root: bytes) -> Iterator[Extra]:
             yield Extra(ExtraKind.DEPENDENCIES, lock)
 
 
-def pack_caches(scope: Scope, can_show: Callable[[bytes], bool]) -> Environment:
-    """The files that the agreed lock files need, and the wheels. Raises OSError or Problem.
+class Destination(NamedTuple):
+    """Says whether an empty folder `can_stand` at a path of a seller's container, and whether a
+    program there `may_differ` from this machine's."""
 
-    A tool's folder has this machine's path if the seller `can_show` that, since what the tool has
-    built names it.
-    """
+    can_stand: Callable[[bytes], bool]
+    may_differ: Callable[[str], bool]
+
+
+def pack_caches(scope: Scope, destination: Destination) -> Environment:
+    """The files that the agreed lock files need, and the wheels. Raises OSError or Problem."""
     parts = []
     for extra in list_locks(scope.working_folder, scope.root):
         language = languages.find_by_lock(extra.path)
@@ -62,17 +68,30 @@ def pack_caches(scope: Scope, can_show: Callable[[bytes], bool]) -> Environment:
         top = _FOLDER + b"/" + language.name.encode()
         files = languages.list_cached(extra.path)
         part = _pack_files(top, files)
-        places = language.cache.mounts or _list_own_places(files, scope)
-        variables = dict(language.cache.variables)
+        part = replace(part, variables=language.cache.variables)
+        places = language.cache.mounts or tuple(_list_own_places(files, scope))
         if home := language.cache.home:
-            if can_show(folder := os.fsencode(home.find())):
-                part = replace(part, scratch_folders=(folder,))
-            variables[home.variable] = home.find() if part.scratch_folders else home.elsewhere
-            places = tuple((x, os.path.join(variables[home.variable], y)) for x, y in places)
+            part, places = _place_in_home(part, places, home, destination)
         mounts = ((top + b"/" + os.fsencode(x), os.fsencode(target)) for x, target in places)
         used = tuple(mount for mount in mounts if mount[0] in part.entries)
-        parts.append(replace(part, mounts=used, variables=variables))
+        parts.append(replace(part, mounts=used))
     return combine([_pack_wheels(scope), *parts])
+
+
+def _place_in_home(
+    part: Environment, places: _Places, home: languages.ToolHome, destination: Destination
+) -> tuple[Environment, _Places]:
+    """A tool's folder keeps its path if it can, since what the tool has built names that."""
+    folder = home.find()
+    is_older_here = any(os.path.isdir(f"{folder}/{path}") for _, path in home.older_mounts)
+    if is_older_here or (home.older_mounts and destination.may_differ(home.program)):
+        places += home.older_mounts
+    if destination.can_stand(os.fsencode(folder)):
+        part = replace(part, scratch_folders=(os.fsencode(folder),))
+    else:
+        folder = home.elsewhere
+    part = replace(part, variables={**part.variables, home.variable: folder})
+    return part, tuple((name, os.path.join(folder, path)) for name, path in places)
 
 
 def _list_own_places(files: Mapping[str, str], scope: Scope) -> Iterator[tuple[str, str]]:

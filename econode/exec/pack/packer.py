@@ -209,7 +209,9 @@ class Packer:
         yield Environment(tools=packages.describe_tools(candidate.target))
         agreed = [name.decode() for name in scope.list_paths(ExtraKind.PACKAGE)]
         yield pack_packages(self._job, captured, agreed)
-        yield dependencies.pack_caches(scope, partial(self._can_show, scope, candidate))
+        can_stand = partial(self._can_stand, scope, candidate)
+        may_differ = partial(self._placer.may_have_own, candidate)
+        yield dependencies.pack_caches(scope, dependencies.Destination(can_stand, may_differ))
         if self._placer.image is not None:
             from econode.exec.pack.image import pack_image  # slow to import
 
@@ -220,7 +222,7 @@ class Packer:
             libraries = self._placer.system.libraries
             vet_sellers_system(libraries, candidate, self._consent, self._display)
 
-    def _can_show(self, scope: Scope, candidate: Candidate, folder: bytes) -> bool:
+    def _can_stand(self, scope: Scope, candidate: Candidate, folder: bytes) -> bool:
         """Whether an empty folder can stand at this path, without covering anything that goes."""
         if self._options.image or candidate.terms.revision < REVISION_OF_OWN_FOLDERS:
             return False

@@ -116,6 +116,17 @@ class Placer:
         agreed = self._consent.find_scope([candidate.peer]).extras
         return self.packages.capture(self._consent.make_scope([*roots, *agreed]), candidate.target)
 
+    def may_have_own(self, candidate: Candidate, program: str) -> bool:
+        """Whether a run may get a program from elsewhere than this machine's system."""
+        if candidate.system or self.image or self._options.tools:
+            return candidate.system is None
+        try:
+            probe = Probe(os.fsencode(program), self._consent.working_folder, "", b"")
+            self._job.probes.ask(candidate.seller, probe)
+        except SellerFailed as refusal:
+            return refusal.cause != RefusalCause.NO_PROGRAM
+        return True
+
     def _probe(self, candidate: Candidate, probe: Probe) -> Candidate:
         terms = self._job.probes.ask(candidate.seller, probe)
         return _retarget(replace(candidate, terms=terms))

@@ -15,7 +15,7 @@ def arrange_absence(
     job: OpenJob,
     parcels: Sequence[Parcel],
     may_be_off: bool,
-    send_rest: Callable[[], bool] = lambda: True,
+    send_rest: Callable[[], bool] | None = None,
 ) -> None:
     """Cover a detached job, print its id, and say for how long the user may be away.
 
@@ -34,7 +34,7 @@ def arrange_absence(
     display.note_state(None, is_running=True)
     display.announce_detached(link.job)
     when = "now" if may_be_off else "until then, and once this job has begun"
-    if send_rest():
+    if send_rest is None or send_rest():
         display.print_status(f"this machine may be off {when}; {cover}")
     else:
         display.print_status("the job has ended already, and this machine may be off now")

@@ -27,12 +27,15 @@ _TOPIC = "job late system"
 _POLL_SECONDS = 0.25
 
 
+def note_unsent(history: History, job: str, supplier: Supplier) -> None:
+    listings = [(x.cache.part, x.recipe) for x in supplier.parts if isinstance(x, ListedPart)]
+    history.put(_TOPIC, {job.encode(): msgspec.msgpack.encode(listings)})
+
+
 def send_rest(
     history: History, job: str, command: RemoteCommand, supplier: Supplier, display: Display
 ) -> bool:
     """Return True once the seller has all, or False at the job's end. Raises Problem."""
-    listings = [(x.cache.part, x.recipe) for x in supplier.parts if isinstance(x, ListedPart)]
-    history.put(_TOPIC, {job.encode(): msgspec.msgpack.encode(listings)})
 
     def make_meter(size: int) -> Meter:
         display.print_status_once(

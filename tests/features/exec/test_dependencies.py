@@ -10,7 +10,7 @@ import pytest
 from econode.environments.program_packages import find_toolchain, read_home_version
 from econode.environments.python_signs import has_sign_of_python
 from econode.exec.pack import renv_library
-from econode.exec.pack.dependencies import find_unrunnable, list_locks, pack_caches
+from econode.exec.pack.dependencies import Destination, find_unrunnable, list_locks, pack_caches
 from econode.project.languages import list_cached
 from econode.project.target import Target
 from tests.features.exec.installed_projects import write_files
@@ -109,7 +109,7 @@ def test_yarns_archives_go_to_their_own_paths_with_the_map(tmp_path):
     write_files(trip.home, files | {"yarn.lock": "x", ".pnp.cjs": places, unplugged: "x"})
     assert trip.list_sent() == ["yarn.lock"]
     assert trip.list_sent(include="yarn.lock") == [".pnp.cjs", unplugged, "yarn.lock"]
-    environment = pack_caches(trip.job.shipment.scope, lambda _: True)
+    environment = pack_caches(trip.job.shipment.scope, Destination(bool, bool))
     cache = trip.home.with_name("berry") / "cache"
     assert list(environment.locations.values()) == [bytes(cache / name)]
     assert [target for _, target in environment.mounts] == [bytes(cache)]

@@ -8,7 +8,7 @@ import zipfile
 import pytest
 
 from econode.errors import Error
-from econode.exec.pack.dependencies import pack_caches
+from econode.exec.pack.dependencies import Destination, pack_caches
 from econode.machine.package_index import find_uv
 from econode.project.wheelhouse import make_wheels
 from tests.features.exec.installed_projects import write_files
@@ -77,7 +77,7 @@ def install(folder, name, files, **more):
 
 def pack_wheels(trip, **options):
     trip.send(**options)
-    environment = pack_caches(trip.job.shipment.scope, lambda _: True)
+    environment = pack_caches(trip.job.shipment.scope, Destination(bool, bool))
     assert ("PIP_NO_INDEX" in environment.variables) == bool(environment.locations)
     return [os.path.basename(path).decode() for path in environment.locations]
 
