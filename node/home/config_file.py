@@ -285,6 +285,10 @@ def _explain_syntax(path: Path, text: str, message: str) -> Problem:
         remedy = 'use plain spaces and straight quotation marks ("), with nothing around the text'
     elif re.search(r"=\s*(True|False)\b", line):
         remedy = "write true and false in lower case"
+    elif message.startswith("Cannot declare"):
+        remedy = "delete that line, and move the lines below it into the earlier table of its name"
+    elif message.startswith("Cannot overwrite"):
+        remedy = "the table has that key already; keep one of the two lines"
     where = f"{path}, line {match[1]}" if match else f"{path}, at its end"
     return Problem(
         _INVALID, f"{path.name} is not valid TOML: {message}", where=where, remedy=remedy

@@ -62,6 +62,11 @@ class DirectScores:
             delivered, paid = max(0, tally.delivered - 1), max(0, tally.paid - price)
             self.own_tallies[seller] = replace(tally, delivered=delivered, paid=paid)
 
+    def take_back_wrong(self, seller: bytes) -> None:
+        if tally := self.own_tallies.get(seller):
+            self.own_tallies[seller] = replace(tally, wrong=max(0, tally.wrong - 1))
+            self._computed_at = float("-inf")
+
     def read_verdict(self, seller: bytes) -> Verdict:
         return self._list_verdicts(_CACHE_SECONDS).get(seller, Verdict())
 

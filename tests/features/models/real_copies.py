@@ -19,8 +19,9 @@ from types import SimpleNamespace
 import trio
 
 from devnet.bench.models.model_servers import open_model
-from node.features.models.models.judging.check import SPOTS, Check, Checker
-from node.features.models.models.judging.logprobs import make_spot, read_claims
+from node.features.models.models.judging.check import Answer, Check, Checker
+from node.features.models.models.judging.faults import read_answer
+from node.features.models.models.judging.logprobs import choose_spots
 
 FOLDER = Path(os.environ.get("MODEL_COPIES", "/nonexistent"))
 SCORES = Path(__file__).with_name("recorded_scores.json")
@@ -56,18 +57,20 @@ def open_copy(name, folder):
 
 
 def score(seller, reference, prompt, trials):
-    async def ask(_, meter):
-        line = reference.post("chat/completions", json=json.loads(meter.body)).content
-        return SimpleNamespace(pieces=[line], paid=SimpleNamespace(price=0))
+    async def ask(name, meter):
+        response = {b"seller": seller, b"copy": reference}[name].post(
+            "chat/completions", json=json.loads(meter.body)
+        )
+        paid = SimpleNamespace(price=0, inputs=response.json()["usage"]["prompt_tokens"])
+        return SimpleNamespace(pieces=[response.content], paid=paid)
 
     request = {"model": "small", "messages": [{"role": "user", "content": prompt}]}
     wishes = {"max_tokens": ANSWER_TOKENS, "logprobs": True, "top_logprobs": 5}
     response = seller.post("chat/completions", json=request | wishes)
-    text = response.json()["choices"][0]["message"]["content"]
-    claims = read_claims([response.content], text)
-    places = random.sample(list(claims), min(SPOTS, len(claims)))
-    check = Check(request, [make_spot(text, x, claims[x]) for x in places], ask, trials)
-    finding = trio.run(check.run, [Checker(b"", b"", True, 0)])
+    lines, inputs = [response.content], response.json()["usage"]["prompt_tokens"]
+    spots = choose_spots(lines, read_answer(lines), is_greedy=False)
+    check = Check(Answer(b"seller", request, spots, inputs, True), ask, trials)
+    finding = trio.run(check.run, [Checker(b"copy", b"", True, 0)], True)
     return finding and round(finding.excess, 3)
 
 

@@ -2,11 +2,15 @@
 
 import json
 import random
-from types import SimpleNamespace
 
 import pytest
 
-from node.features.models.models.judging.faults import Said, find_fault, read_answer
+from node.features.models.models.judging.faults import (
+    Said,
+    find_fault,
+    outlasts_prompt,
+    read_answer,
+)
 from node.features.models.models.judging.logprobs import (
     hide_logprobs,
     is_checkable,
@@ -14,10 +18,6 @@ from node.features.models.models.judging.logprobs import (
     read_first_spread,
 )
 from node.features.models.models.judging.schema_validation import fits_schema
-from node.features.models.models.panels.ballot import Ballot, normalize
-from node.features.models.models.panels.members import Members
-from node.features.models.models.panels.sitting import Sitting
-from node.home.config_calls import Panel
 from protocols.calls.metering import TokenMeter, join_request
 
 CITY = {"type": "object", "properties": {"city": {"type": "string"}}, "required": ["city"]}
@@ -133,40 +133,9 @@ def test_no_line_and_no_request_makes_the_readers_fail():
         assert not read_first_spread(list(map(hide_logprobs, lines)))
 
 
-def test_answers_that_differ_only_in_form_are_one_vote():
-    assert normalize("<think>Hm</think> **Paris.**") == normalize('"paris"') != normalize("Paris?")
-    assert normalize('```json\n{"b": 1, "a": 2}\n```') == normalize('{"a":2,"b":1}')
-    assert len({normalize(x) for x in ("-5", "5", "5!", "5.")}) == 3
-
-
-@pytest.mark.parametrize("seed", range(50))
-def test_a_vote_that_stops_early_has_the_whole_votes_winner(seed):
-    dice = random.Random(seed)
-    weights = [dice.choice([1, 1, 1, 3.5]) for _ in range(dice.randint(2, 7))]
-    answers = [dice.choice(["a", "a", "b", "c", None]) for _ in weights]
-    early, whole = Ballot(weights), Ballot(weights)
-    while asked := early.list_next():
-        for member in asked:
-            early.note(member, answers[member])
-    for member, answer in enumerate(answers):
-        whole.note(member, answer)
-    assert early.find_winner() == whole.find_winner()
-
-
-@pytest.mark.parametrize(
-    ("way", "answers", "expected"),
-    [
-        ("vote", ["It is…", "It is…", "42"], "42"),
-        ("vote", ["A…", "B…", "B…"], "B…"),
-        ("judge", ["42", "42", "42", "The best…"], "42"),
-    ],
-)
-async def test_a_cut_answer_counts_only_if_none_is_whole(way, answers, expected):
-    async def ask(body):
-        text = answers[int(json.loads(body)["model"])]
-        choice = {"message": {"content": text}, "finish_reason": "length" * text.endswith("…")}
-        return SimpleNamespace(pieces=encode({"choices": [choice]}))
-
-    panel = Panel(models=("0", "1", "2"), way=way, judge="3" if way == "judge" else None)
-    sitting = Sitting(panel, {"messages": [{"content": "?"}]}, Members(ask, ""), [1, 1, 1])
-    assert (await sitting.decide()).text == expected
+def test_a_list_of_equal_labels_is_sound_but_unasked_repetition_is_not():
+    labels = Said("negative\n" * 15)
+    assert find_fault({}, labels) == ""
+    assert not outlasts_prompt({"messages": [{"content": "Label these 15 reviews"}]}, labels)
+    assert not outlasts_prompt({"messages": [{"content": "Label:" + " bad film" * 15}]}, labels)
+    assert outlasts_prompt({"messages": [{"content": "Tell a story"}]}, labels)

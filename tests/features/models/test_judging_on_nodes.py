@@ -24,6 +24,7 @@ SHARED = (
     "fake",
     "honest",
     "mute",
+    "sglang",
     "plain400",
     "plain500",
     "same",
@@ -145,12 +146,18 @@ def test_an_honest_seller_passes_and_its_client_sees_no_check(market):
         assert next(x for x in tokens if x["name"] == client.name)["spent"] <= 1 + 1.05 * spent
 
 
-def test_a_seller_that_withholds_its_probabilities_is_judged_by_its_greedy_answers(market):
+def test_a_seller_that_withholds_its_probabilities_is_asked_again_at_temperature_0(market):
     set_habits(market, "mute", cheap={"weights": "other", "withholds_logprobs": True})
     with market.connect("mute") as client:
-        assert set(list_sellers(market, client, "mute", 10)) == {"cheap"}
-        assert market.read_records(client, "mute")["cheap"].endswith("; unchecked")
-        ask_until(market, client, "mute", "checks show another model", temperature=0)
+        ask_until(market, client, "mute", "checks show another model")
+
+
+def test_a_seller_with_the_habits_of_sglang_passes(market):
+    set_habits(market, "sglang", cheap={"reports": "sglang chunks", "system": "Be kind"})
+    with market.connect("sglang") as client:
+        while "passed " not in (record := market.read_records(client, "sglang")["cheap"]):
+            read_events(ask(client, "sglang", f"Story {next(NUMBERS)}", stream=True))
+        assert record.endswith("checks")
 
 
 @pytest.mark.parametrize("status", [400, 500])
@@ -217,6 +224,17 @@ def test_a_vote_asks_further_only_while_its_members_disagree(market):
         assert "no member of the panel has answered" in ask(client, "jury").text
 
 
+def test_a_stuck_member_is_cancelled_and_its_seller_keeps_its_place(market):
+    released = threading.Event()
+    set_answers(market, one=lambda _: str(released.wait(120)), two="42", cheap="42")
+    with market.connect("jury") as client:
+        calls = {x["model"]: x for x in ask(client, "jury").json()["usage"]["panel"]}
+        released.set()
+        assert (calls["of-two"]["chosen"], "cancelled" in calls["of-one"]["error"]) == (True, True)
+        assert "broken" not in market.read_records(client, "of-one")["one"]
+        assert ask(client, "of-one").is_success
+
+
 def test_a_judge_and_a_second_round_see_the_other_answers(market):
     def follow_the_others(asked):
         return "B" if '"B"' in asked["messages"][-1]["content"] else "A"
@@ -237,6 +255,9 @@ def test_known_answers_weigh_a_vote_and_are_asked_once(market):
     set_answers(market, one="9", two="9", cheap=lambda asked: asked["messages"][0]["content"][0])
     with market.connect("graded") as client:
         first, second = (ask(client, "graded", "7 + 0?").json() for _ in "12")
+        grades = client.get("models/graded").json()["grades"]
+    assert [(x["right"], x["answered"]) for x in grades] == [(0, 6), (0, 6), (6, 6)]
+    assert second["usage"]["panel"][0]["weight"] == grades[2]["weight"] > grades[0]["weight"]
     assert first["usage"]["panel"][0]["calls"] == 18
     assert list_calls(second) == [("of-cheap", "answer", "7")]
 

@@ -4,16 +4,20 @@ import json
 import math
 import os
 import random
+from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from node.features.models.models.fit import Source
-from node.features.models.models.judging.check import Check, Checker
+from node.features.models.models.judging.check import Answer, Check, Checker
 from node.features.models.models.judging.checkers import have_same_weights
+from node.features.models.models.judging.faults import read_answer
+from node.features.models.models.judging.logprobs import choose_spots
 from node.features.models.models.judging.record import SELLERS_SHARE, Fault, ModelRecord
+from node.features.models.models.judging.record_book import FILE, ModelRecords
 from node.features.models.models.judging.reviewer import SPENDING_PARTS
 from node.features.models.models.judging.token_odds import (
-    Sampling,
     Spot,
     compute_excess,
     measure_distance,
@@ -21,6 +25,8 @@ from node.features.models.models.judging.token_odds import (
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.routing import SellerRecord
 from tests.features.models.real_copies import SCORES
+from tests.features.models.reporting import WAYS
+from tests.features.models.toy_model import answer_directly
 
 RECORDED = {x: list(filter(None, y)) for x, y in json.loads(SCORES.read_text()).items()}
 REQUESTS_A_MONTH = 30_000
@@ -139,15 +145,56 @@ def test_known_wrong_work_outweighs_half_the_price_but_one_report_does_not():
     assert weigh(500, 1) < weigh(1_000, 0) < weigh(500, 2) < weigh(500, 3)
 
 
-def test_a_servers_way_of_reporting_or_penalising_is_no_difference():
+def test_unlikely_claims_are_far_and_a_penalised_token_tells_nothing():
     raw = {b" a": 0.5, b" b": 0.3, b" c": 0.2}
-    sharpened = {token: odds**2 / 0.38 for token, odds in raw.items()}
-    assert measure_distance(sharpened, raw, Sampling(0.5)) == pytest.approx(0)
-    narrowed = {b" a": 0.625, b" b": 0.375}
-    assert measure_distance(narrowed, raw, Sampling(1, is_narrowed=True)) == pytest.approx(0)
     assert measure_distance({b" x": 1e-9, b" y": 1e-9}, raw) == pytest.approx(0.5)
-    assert compute_excess([Spot("It is a", " b", None)], [raw], Sampling(0), "") is None
-    assert compute_excess([Spot("It is", " b", None)], [raw], Sampling(0), "") > 0
+    assert compute_excess([Spot("It is a", " b", None)], [raw], "") is None
+    assert compute_excess([Spot("It is", " b", None)], [raw], "") > 0
+
+
+async def check_toy(habits, **wishes):
+    """The findings of a trusted copy about 12 answers of a seller with these habits."""
+    servers = {b"seller": habits, b"copy": {}}
+
+    async def ask(name, meter):
+        lines, inputs = answer_directly(servers[name], json.loads(meter.body))
+        return SimpleNamespace(pieces=lines, paid=SimpleNamespace(price=0, inputs=inputs))
+
+    excesses = []
+    for number in range(12):
+        request = {"model": "m", "messages": [{"role": "user", "content": f"Tale {number}"}]}
+        request |= wishes | {"logprobs": True, "top_logprobs": 5}
+        lines, inputs = answer_directly(habits, request)
+        spots = choose_spots(lines, read_answer(lines), wishes.get("temperature") == 0)
+        check = Check(Answer(b"seller", request, spots, inputs, True), ask, {})
+        excesses.append((await check.run([Checker(b"copy", b"", True, 0)], True)).excess)
+    return excesses
+
+
+@pytest.mark.parametrize(
+    "wishes", [{}, {"stream": True}, {"temperature": 0.01}, {"temperature": 0.3, "stream": True}]
+)
+@pytest.mark.parametrize(
+    "habits", [*({"reports": x} for x in WAYS), {"system": "Be kind"}, {"withholds_logprobs": True}]
+)
+async def test_no_way_of_serving_blames_an_honest_seller_or_excuses_another_model(habits, wishes):
+    assert max(await check_toy(habits, **wishes)) < 0
+    assert min(await check_toy(habits | {"weights": "other"}, **wishes)) > 0
+
+
+async def test_the_blame_of_release_0_7_is_checked_again_and_its_report_taken_back(tmp_path):
+    blamed = {"fault": "other-model", "evidence": 1.0, "public_evidence": 1.2, "setbacks": 1}
+    rows = [("m", bytes([1]) * 32, blamed), ("m", bytes(32), {"fault": "broken", "passed": 9})]
+    (tmp_path / FILE).write_bytes(msgspec.json.encode({"records": rows, "marks": {"ab": 3}}))
+    node = SimpleNamespace(home=SimpleNamespace(path=tmp_path))
+    await (records := ModelRecords(node)).load()
+    reopened, broken = (records.find(*row[:2]) for row in rows)
+    assert (reopened, broken.fault, broken.passed) == (ModelRecord(), Fault.BROKEN, 9)
+    assert (records.to_clear, records.grades) == ([bytes([1]) * 32], {})
+    reopened.fault = Fault.OTHER_MODEL
+    await records.leave()
+    await (again := ModelRecords(node)).load()
+    assert (again.find(*rows[0][:2]).fault, again.to_clear) == (Fault.OTHER_MODEL, [])
 
 
 def test_a_client_that_asks_for_few_probabilities_makes_no_difference():
@@ -175,5 +222,6 @@ def test_passes_do_not_cover_answers_that_cannot_be_checked():
 
 async def test_a_text_that_no_request_can_carry_only_ends_its_check():
     request = {"model": "m", "messages": []}
-    check = Check(request, [Spot("[" * 270_000, " a", None)], None, {("m", b""): -math.inf})
-    assert await check.run([Checker(b"", b"", True, 0)]) is None
+    answer = Answer(b"seller", request, [Spot("[" * 270_000, " a", None)], 1, True)
+    check = Check(answer, None, {("m", b""): -math.inf})
+    assert await check.run([Checker(b"", b"", True, 0)], True) is None

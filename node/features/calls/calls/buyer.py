@@ -308,7 +308,8 @@ class Buyer:
             is_slow = exchange.end is None and waited_us > (record.first_byte_us or 0)
             if exchange.first_at is not None or is_slow:
                 record.note_first_byte(waited_us, read_trio_ms())
-            if exchange.end is None and exchange.first_at is None and not exchange.meter.is_timed:
+            is_unheard = exchange.end is None and exchange.first_at is None
+            if is_unheard and not (exchange.meter.is_timed or order.is_withdrawn()):
                 record.note_hang_up(waited_us // 1000, read_trio_ms())
             await self._abandon_exchange(exchange)
         exchange.pieces = collected

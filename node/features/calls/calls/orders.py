@@ -49,6 +49,8 @@ class Order:
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None
     """Receives the bill, even for a cancelled call."""
+    is_withdrawn: Callable[[], bool] = lambda: False
+    """Whether a caller that leaves has not given up on the seller, but needs no answer any more."""
     message: bytes | None = None
     """A request of Anthropic's API, which sellers get in place of `data`. That is then its
     translation to a chat, by which their prices are compared."""

@@ -47,6 +47,11 @@ class Ratings(Rater, CallRatingListener):
         self._changed.set()
         self._urgent.set()
 
+    def take_back_wrong(self, seller: bytes) -> None:
+        """Undo one `note_wrong`, whose check has turned out to be unsound."""
+        self._scores.take_back_wrong(seller)
+        self._changed.set()
+
     def note_outcome(self, seller: bytes, is_delivered: bool, price: int) -> None:
         if is_delivered:
             self._scores.add(WorkTally(seller, read_clock_ms(), delivered=1, paid=price))

@@ -5,6 +5,7 @@ from node.features.models.models import keys
 from node.features.models.models.handlers import ModelHandlers
 from node.features.models.models.judging import record_book
 from node.features.models.models.judging.reviewer import Reviewer
+from node.features.models.models.panels.weights import Weights
 from node.features.models.models.permanent import PermanentOffers
 from node.features.models.models.response_items import ItemCache
 from node.features.models.models.service import ModelService
@@ -16,6 +17,7 @@ FEATURE = Feature(
         Shelf,
         record_book.ModelRecords,
         Reviewer,
+        Weights,
         ModelService,
         PermanentOffers,
         lambda _: ItemCache(),

@@ -208,7 +208,8 @@ class ModelHandlers(Handlers):
         self, name: Annotated[str, InPath(description="The model's name.")]
     ) -> Response:
         """Describe one model, as in Anthropic's API."""
-        return answer(_describe_for_anthropic(self._node.services[ModelService].show_model(name)))
+        model = await self._node.services[ModelService].show_model(name)
+        return answer(_describe_for_anthropic(model))
 
     @handles(routes.LIST)
     async def _list(self) -> Response:
@@ -220,7 +221,7 @@ class ModelHandlers(Handlers):
         self, name: Annotated[str, InPath(description="The model's name.")]
     ) -> Response:
         """Describe one model, as in the OpenAI API."""
-        return answer(self._node.services[ModelService].show_model(name))
+        return answer(await self._node.services[ModelService].show_model(name))
 
     @handles(routes.OFFER)
     async def _offer(self, request: Request) -> Response:

@@ -78,11 +78,23 @@ class ModelSource(Answer, frozen=True):
     record: str = ""
 
 
+class MemberGrade(Answer, frozen=True):
+    """Of a panel's `questions`, a member has `answered` some, and got some `right`. Its vote has
+    the `weight`."""
+
+    model: str
+    right: int
+    answered: int
+    questions: int
+    weight: float
+
+
 class Model(Answer, frozen=True):
     """A model that this node can call. `sellers` offer it, this node included. The prices are the
     lowest that they post, in credits for a million tokens. `context_length` is the longest that
     their servers name; `max_model_len` is vLLM's name for it. An alias has its target in
-    `alias_of`. A panel has its members in `panel`, and the sum of their prices."""
+    `alias_of`. A panel has its members in `panel`, and the sum of their prices. Shown alone, it
+    also has their `grades` on its known answers."""
 
     id: str
     object: Literal["model"]
@@ -97,6 +109,7 @@ class Model(Answer, frozen=True):
     sources: tuple[ModelSource, ...] = ()
     alias_of: str | None = None
     panel: tuple[str, ...] = ()
+    grades: tuple[MemberGrade, ...] = ()
 
 
 class Models(Answer, frozen=True):

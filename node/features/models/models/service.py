@@ -13,6 +13,7 @@ from typing import Any
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from econode.schemas.peers import UNLISTED
 from identity.errors import InvalidBytes
@@ -35,7 +36,7 @@ from node.features.models.models.fit import (
 )
 from node.features.models.models.judging.reviewer import Reviewer
 from node.features.models.models.judging.steering import Steering
-from node.features.models.models.judging.watch import Watch
+from node.features.models.models.judging.watch import Watch, Withdrawal
 from node.features.models.models.message_requests import translate_message
 from node.features.models.models.panels.members import Members
 from node.features.models.models.panels.sitting import Sitting, make_receipt, read_request
@@ -92,16 +93,18 @@ class ModelService:
         self._buyer = node.services[Buyer]
         self._shelf = node.services[Shelf]
         self._reviewer = node.services[Reviewer]
-        self._weights = Weights(node)
+        self._weights = node.services[Weights]
         self._queue: list[Choice] = []
 
     def list_models(self) -> tuple[schemas.Model, ...]:
         return add_aliases(self._node.config.api.model_aliases, self._list_offered())
 
-    def show_model(self, name: str) -> schemas.Model:
+    async def show_model(self, name: str) -> schemas.Model:
         aliases = self._node.config.api.model_aliases
         if (model := find_model(aliases, self._list_offered(), name)) is None:
             raise self.explain_absence(strip_requirements(resolve_alias(aliases, name)))
+        if panel := find_panel(aliases, name):
+            return replace(model, grades=tuple(await self._weights.describe(panel)))
         return model
 
     def _list_offered(self) -> tuple[schemas.Model, ...]:
@@ -242,7 +245,9 @@ class ModelService:
         except ValueError, RecursionError:
             return None
 
-    async def call(self, meter: TokenMeter, deliver: Deliver | None) -> Receipt:
+    async def call(
+        self, meter: TokenMeter, deliver: Deliver | None, withdrawal: Withdrawal | None = None
+    ) -> Receipt:
         """Have a request answered, by this node's own server, a seller or a panel."""
         if isinstance(meter, PanelMeter):
             return await self._ask_panel(meter, deliver)
@@ -258,6 +263,7 @@ class ModelService:
                 meter, deliver, self._choose(meter, sources, yields, None), None
             )
         watch = self._reviewer.watch(meter, sources)
+        watch.withdrawal = withdrawal or watch.withdrawal
 
         async def forward(lines: list[bytes]) -> None:
             assert deliver is not None
@@ -267,7 +273,8 @@ class ModelService:
         try:
             receipt = await self._route(meter, forward if deliver else None, choice, watch)
         except BaseException:  # also when the client hangs up
-            self._reviewer.note_unfinished(watch)
+            if not watch.withdrawal.is_withdrawn:
+                self._reviewer.note_unfinished(watch)
             raise
         receipt = watch.take_whole(receipt)
         self._reviewer.submit(watch, receipt, partial(self._ask_copy, sources))
@@ -286,20 +293,21 @@ class ModelService:
             return await self._buyer.call(order)
 
     async def _ask_panel(self, meter: PanelMeter, deliver: Deliver | None) -> Receipt:
-        async def ask(body: bytes) -> Receipt:
+        async def ask(body: bytes, deliver: Deliver, withdrawal: Withdrawal) -> Receipt:
             try:
                 member = TokenMeter(join_request("chat/completions", body))
             except InvalidBytes as error:
                 raise explain_invalid(error) from None
             target = resolve_alias(self._node.config.api.model_aliases, member.request.model)
-            return await self.call(await self._address(member, target), None)
+            return await self.call(await self._address(member, target), deliver, withdrawal)
 
         name, _, requirements = meter.request.model.partition("?")
         request = read_request(name, _translate_to_chat(meter))
-        members = Members(ask, requirements)
+        members = Members(ask, requirements, self._compute_silence_timeout(meter))
         weights = await self._weights.find(meter.panel, members)
         chosen = await Sitting(meter.panel, request, members, weights).decide()
-        receipt = make_receipt(meter, chosen, members.replies)
+        by_model = dict(zip(meter.panel.models, weights, strict=True))
+        receipt = make_receipt(meter, chosen, members.replies, by_model)
         if deliver is not None:
             await deliver(receipt.pieces)
         return receipt
@@ -399,6 +407,13 @@ class ModelService:
         self, meter: TokenMeter, deliver: Deliver | None, choice: Choice, watch: Watch | None
     ) -> Receipt:
         order = self._make_order(meter, choice, watch)
+        if watch is not None:
+            withdrawal = watch.withdrawal
+            withdrawal.is_bought = True
+            order.on_paid, order.is_withdrawn = (
+                withdrawal.note_bill,
+                lambda: withdrawal.is_withdrawn,
+            )
         try:
             with choice.join_queue(self._queue):
                 return await self._buyer.call(order, deliver)

@@ -13,15 +13,16 @@ from node.features.calls.calls.orders import Receipt
 from node.features.models.models.judging.faults import read_answer
 from node.features.models.models.judging.logprobs import (
     PROMPT_FIELDS,
+    choose_spots,
     make_spot,
     read_claims,
     read_first_spread,
 )
 from node.features.models.models.judging.token_odds import (
-    Sampling,
     Spot,
     Spread,
     compute_excess,
+    compute_least_excess,
     do_agree,
 )
 from node.features.models.models.nesting import Json
@@ -32,8 +33,21 @@ from protocols.calls.metering import TokenMeter, join_request
 AskCopy = Callable[[bytes, TokenMeter], Awaitable[Receipt]]
 """Has one server answer a request. Raises Problem."""
 
-SPOTS = 4
-_TOKENS_NAMED = 20
+REPEATED_TOKENS = 24
+_PLAIN_SAMPLING = {
+    "logprobs": True,
+    "top_logprobs": 20,
+    "temperature": 1,
+    "top_p": 1,
+    "top_k": -1,
+    "min_p": 0,
+    "presence_penalty": 0,
+    "frequency_penalty": 0,
+    "repetition_penalty": 1,
+}
+"""vLLM and SGLang take the model's own value for each that a request leaves out."""
+_NO_LOGPROBS = {"logprobs": None, "top_logprobs": None}
+_SYSTEM_MESSAGE = {"role": "system", "content": "You are a helpful assistant."}
 _PATIENCE_SECONDS = 120.0
 _TRIAL_TOKENS = 8
 _TRIAL_QUESTION = "Name three rivers, in one sentence."
@@ -66,28 +80,67 @@ Trials = dict[tuple[str, bytes], float]
 once it has shown that it can."""
 
 
+@dataclass(frozen=True)
+class Answer:
+    """A seller's answer to a `request`, for which it has counted `inputs` tokens."""
+
+    seller: bytes
+    request: Json
+    spots: Sequence[Spot]
+    inputs: int
+    has_logprobs: bool
+
+
+class _Incomparable(Exception):
+    """An honest server's way of sampling or of writing the prompt could explain a difference."""
+
+
 class Check:
     """`spent` is the price of the calls so far, in millionths of a credit."""
 
-    def __init__(self, request: Json, spots: Sequence[Spot], ask: AskCopy, trials: Trials) -> None:
-        self._request = {name: request[name] for name in PROMPT_FIELDS if name in request}
-        temperature = request.get("temperature")
-        self._sampling = Sampling(
-            temperature if isinstance(temperature, int | float) else 1.0,
-            bool(
-                request.get("top_k")
-                or request.get("min_p")
-                or request.get("top_p") not in (None, 1)
-            ),
-        )
-        self._prompt = str(request["messages"])
-        self._spots = sorted(spots, key=lambda spot: len(spot.before))  # for the servers' caches
+    def __init__(self, answer: Answer, ask: AskCopy, trials: Trials) -> None:
+        self._answer = answer
+        self._request = {x: answer.request[x] for x in PROMPT_FIELDS if x in answer.request}
+        self._prompt = str(self._request["messages"])
         self._ask = ask
         self._trials = trials
+        self._inputs: dict[bytes, int] = {}
+        """The tokens that each asked copy has counted for the answer's prompt."""
         self.spent = 0
+        self.is_comparable = True
 
-    async def run(self, checkers: Sequence[Checker]) -> Finding | None:
-        """Ask at most two of the `checkers`, the first ones first. None if that tells nothing."""
+    async def run(self, checkers: Sequence[Checker], may_repeat: bool) -> Finding | None:
+        """Ask at most two of the `checkers`, the first ones first. None if that tells nothing.
+
+        If the answer cannot be compared and the check `may_repeat` it, the seller is asked again.
+        """
+        with suppress(_Incomparable):
+            if self._answer.spots:
+                return await self._compare(self._request, self._answer.spots, checkers, True)
+        finding = await self._repeat(checkers) if may_repeat else None
+        self.is_comparable = finding is not None
+        return finding
+
+    async def _repeat(self, checkers: Sequence[Checker]) -> Finding | None:
+        """At temperature 0 and without penalties, all servers report the model's own odds."""
+        for checker in checkers:
+            if await self._can_continue(checker):
+                break
+        else:
+            return None
+        request = self._request
+        if await self._has_other_prompt(checker):
+            request = request | {"messages": [_SYSTEM_MESSAGE, *request["messages"]]}
+        wishes = {"temperature": 0} | ({} if self._answer.has_logprobs else _NO_LOGPROBS)
+        lines = await self._call(self._answer.seller, request | wishes, REPEATED_TOKENS)
+        spots = await trio.to_thread.run_sync(choose_spots, lines, read_answer(lines), True)
+        return await self._compare(request, spots, checkers, False) if spots else None
+
+    async def _compare(
+        self, request: Json, spots: Sequence[Spot], checkers: Sequence[Checker], is_clients: bool
+    ) -> Finding | None:
+        """A request that `is_clients` has left the sampling to the seller. Raises _Incomparable."""
+        spots = sorted(spots, key=lambda spot: len(spot.before))  # for the servers' caches
         first: tuple[Checker, list[Spread], float] | None = None
         asked = 0
         for checker in checkers:
@@ -95,11 +148,12 @@ class Check:
                 continue
             if (asked := asked + 1) > 2:
                 break
-            if not (spreads := await self._probe(checker.seller, self._request, self._spots)):
+            if not (spreads := await self._probe(checker.seller, request, spots)):
                 continue
-            excess = compute_excess(self._spots, spreads, self._sampling, self._prompt)
-            if excess is None:
+            if (excess := compute_excess(spots, spreads, self._prompt)) is None:
                 continue
+            if excess > 0 and is_clients:
+                excess = await self._find_unexplained(spots, spreads, checker)
             if excess <= 0 or checker.is_reliable:
                 return Finding(excess, True, [checker.seller])
             if first is not None:
@@ -107,6 +161,27 @@ class Check:
                 return Finding(min(excess, first[2]), do_agree(first[1], spreads), both)
             first = checker, spreads, excess
         return first and Finding(first[2], False, [first[0].seller])
+
+    async def _find_unexplained(
+        self, spots: Sequence[Spot], spreads: Sequence[Spread], checker: Checker
+    ) -> float:
+        """The excess that no honest server's ways explain. Raises _Incomparable if none is left."""
+        stated = self._answer.request.get("temperature")
+        temperature = stated if isinstance(stated, int | float) else None
+        excess = await trio.to_thread.run_sync(
+            compute_least_excess, spots, spreads, self._prompt, temperature
+        )
+        if excess <= 0 or await self._has_other_prompt(checker):
+            raise _Incomparable
+        return excess
+
+    async def _has_other_prompt(self, checker: Checker) -> bool:
+        """Some templates add a system message to a chat without one, and some servers do not."""
+        if any(x.get("role") in ("system", "developer") for x in self._request["messages"]):
+            return False
+        if checker.seller not in self._inputs:
+            await self._call(checker.seller, self._request, 1)
+        return self._inputs.get(checker.seller) != self._answer.inputs
 
     async def _can_continue(self, checker: Checker) -> bool:
         """Some servers begin a new answer instead. Two of those would agree against anybody.
@@ -138,7 +213,7 @@ class Check:
         """A copy's spread at each spot; nothing if it fails at one."""
         spreads = []
         for spot in spots:
-            probe = request | {"temperature": 1}
+            probe = dict(request)
             if spot.before:
                 begun = {"role": "assistant", "content": spot.before}
                 probe |= {"messages": [*request["messages"], begun]}
@@ -149,11 +224,14 @@ class Check:
         return spreads
 
     async def _call(self, seller: bytes, request: Json, tokens: int) -> list[bytes]:
-        fields = request | {"max_tokens": tokens, "logprobs": True, "top_logprobs": _TOKENS_NAMED}
+        fields = _PLAIN_SAMPLING | request | {"max_tokens": tokens}
+        fields = {name: value for name, value in fields.items() if value is not None}
         with trio.move_on_after(_PATIENCE_SECONDS) as patience, suppress(Problem, InvalidBytes):
             meter = TokenMeter(join_request("chat/completions", msgspec.json.encode(fields)))
             receipt = await self._ask(seller, meter)
             self.spent += receipt.paid.price
+            if request["messages"] == self._request["messages"]:
+                self._inputs[seller] = receipt.paid.inputs
             return receipt.pieces
         if patience.cancelled_caught:  # checks take turns, so a slow copy would hold up all
             self._note_trial(seller, is_able=False)

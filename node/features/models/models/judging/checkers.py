@@ -7,7 +7,7 @@ from statistics import median_high
 from identity.keys import compute_peer_id
 from node.agents.offers import Offers
 from node.features.models.models.fit import Source
-from node.features.models.models.judging.check import Checker
+from node.features.models.models.judging.check import REPEATED_TOKENS, Checker
 from node.features.models.models.judging.record_book import ModelRecords
 from node.features.models.models.shelf import Shelf
 from node.place import NodeContext
@@ -35,6 +35,11 @@ class Checkers:
     def _find_owner(self, seller: bytes) -> bytes:
         books = self._node.services.list_of(InviterBook)
         return books[0].find_guest(seller) if books else seller
+
+    def compute_price(self, model: str, seller: bytes, tokens: int) -> int:
+        """The most that a seller takes for repeating the start of an answer."""
+        listed = (x.model for x in self._shelf.list_others().get(model, ()) if x.seller == seller)
+        return sum(tokens * x.per_input + REPEATED_TOKENS * x.per_output for x in listed)
 
     def list_for(
         self, model: str, seller: bytes, eligible: Collection[bytes], tokens: int

@@ -1,5 +1,6 @@
 """Notices a broken answer: an empty one, endless repetition, or a break of the request's schema."""
 
+import re
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
@@ -18,6 +19,7 @@ from protocols.calls.metering import read_choices, read_message_line
 
 _PERIOD_CHARS_MAX = 500
 _REPEATED_CHARS_MIN, _REPEATS_MIN = 96, 5
+_COUNT = re.compile(r"(?<!\d)\d{1,3}(?!\d)")
 
 
 @dataclass
@@ -74,20 +76,28 @@ def find_fault(request: Json, said: Said) -> str:
         return "" if request.get("functions") else "it is empty"
     if request.get("n") not in (None, 1) or isinstance(request.get("prompt"), list):
         return ""  # its choices cannot be told apart here
-    if is_endless(said):
-        return "it repeats itself endlessly"
     if said.is_cut:
-        return ""
+        return "it repeats itself endlessly" if is_endless(said) else ""
     return _find_bad_call(request, said) or ("" if said.calls else _find_bad_json(request, said))
 
 
-def is_endless(said: Said) -> bool:
-    return any(map(_repeats, (said.text, said.reasoning, *(text for _, text in said.calls))))
+def is_endless(said: Said, repeats_min: int = _REPEATS_MIN) -> bool:
+    texts = said.text, said.reasoning, *(text for _, text in said.calls)
+    return any(_repeats(text, max(repeats_min, _REPEATS_MIN)) for text in texts)
 
 
-def _repeats(text: str) -> bool:
-    for period in range(1, min(_PERIOD_CHARS_MAX, len(text) // _REPEATS_MIN) + 1):
-        length = max(_REPEATED_CHARS_MIN, _REPEATS_MIN * period)
+def outlasts_prompt(request: Json, said: Said) -> bool:
+    """Whether an answer repeats itself more often than its prompt has words, or asks for.
+
+    A list of equal labels does not. A seller that merely claims to have ended by itself does.
+    """
+    prompt = str(request.get("messages") or request.get("prompt"))
+    return is_endless(said, max([len(prompt.split()), *map(int, _COUNT.findall(prompt))]) + 1)
+
+
+def _repeats(text: str, repeats_min: int) -> bool:
+    for period in range(1, min(_PERIOD_CHARS_MAX, len(text) // repeats_min) + 1):
+        length = max(_REPEATED_CHARS_MIN, repeats_min * period)
         if length <= len(text) and text[-length:-period] == text[period - length :]:
             return True
     return False

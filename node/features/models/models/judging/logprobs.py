@@ -1,6 +1,7 @@
 """Asks for the probabilities of an answer's tokens, hides them from the client, and reads them."""
 
 import math
+import random
 import re
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -8,10 +9,13 @@ from typing import Annotated
 
 import msgspec
 
+from node.features.models.models.judging.faults import Said
 from node.features.models.models.judging.token_odds import CLAIMED_TOKENS, Spot, Spread
 from node.features.models.models.nesting import Json
+from node.features.models.models.thoughts import drop_thoughts
 from protocols.calls.metering import TokenMeter, join_request
 
+SPOTS = 4
 PROMPT_FIELDS = ("model", "messages", "chat_template_kwargs", "reasoning_effort")
 """The fields that shape the prompt, and so go to a second copy."""
 _NEUTRAL_FIELDS = frozenset(
@@ -26,6 +30,8 @@ _OFF = (b"null", b"false", b"0", b"0.0", b"[]", b"{}")
 _OUTPUT_TOKENS_MAX = 32_768
 """With probabilities, a longer answer could exceed the size of a call."""
 _COVERED_SHARE = 0.8
+_ODDS_SUM_MIN, _ODDS_SUM_MAX = 0.01, 1.05
+_dice = random.SystemRandom()
 _WORD_START = re.compile(r"(?<=\S) (?=\S)")
 _Fields = dict[str, msgspec.Raw]
 _FIELDS, _CHOICES = msgspec.json.Decoder(_Fields), msgspec.json.Decoder(list[_Fields])
@@ -50,7 +56,9 @@ class _Token(_Candidate, frozen=True):
     def spread(self) -> Spread:
         named = (x for x in self.top_logprobs or () if x.logprob is not None)
         odds = {x.spelling: math.exp(min(0.0, x.logprob or 0.0)) for x in reversed(list(named))}
-        return {token: value for token, value in odds.items() if value}
+        # vLLM can be set to report logits instead, which have any sum.
+        is_sound = _ODDS_SUM_MIN <= sum(odds.values()) <= _ODDS_SUM_MAX
+        return {token: value for token, value in odds.items() if value and is_sound}
 
 
 class _Logprobs(msgspec.Struct, frozen=True):
@@ -135,14 +143,30 @@ def read_claims(lines: Sequence[bytes], text: str) -> dict[int, Spread]:
     starts = set(list_starts(text))
     claims = {}
     offset = place = 0
+    previous = None
     for token in _read_tokens(lines):
         if not (spelling := token.spelling) or not data.startswith(spelling, offset):
             break
-        if place in starts and spelling[0] & 0xC0 != 0x80 and len(token.spread) > 1:
+        # Some releases of SGLang give all tokens of a chunk the first one's alternatives.
+        is_own, previous = token.top_logprobs != previous, token.top_logprobs
+        if is_own and place in starts and spelling[0] & 0xC0 != 0x80 and len(token.spread) > 1:
             claims[place] = token.spread
         offset += len(spelling)
         place += sum(byte & 0xC0 != 0x80 for byte in spelling)  # the characters that begin here
     return claims if len(claims) >= _COVERED_SHARE * len(starts) else {}
+
+
+def choose_spots(lines: Sequence[bytes], said: Said, is_greedy: bool) -> list[Spot]:
+    """Without the seller's probabilities, only a greedy answer tells anything.
+
+    Templates treat a begun answer's thoughts differently, so one with thoughts has no spots.
+    """
+    if said.reasoning or drop_thoughts(said.text) != said.text:
+        return []
+    claims = read_claims(lines, said.text)
+    places = list(claims) or (list_starts(said.text) if is_greedy else [])
+    chosen = _dice.sample(places, min(SPOTS, len(places)))
+    return [make_spot(said.text, place, claims.get(place)) for place in chosen]
 
 
 def make_spot(text: str, place: int, claim: Spread | None) -> Spot:

@@ -150,6 +150,21 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
 
     # --- checks -----------------------------------------------------------------------------------
 
+    def reopen(self) -> bool:
+        """Drop all evidence of another model, so that the next answers are checked.
+
+        Returns whether others may have been told of it.
+        """
+        is_blamed = self.fault is Fault.OTHER_MODEL
+        # A blamed seller's second chance clears the public part.
+        was_told = is_blamed and (self.public_evidence >= _EVIDENCE_TO_BLAME or self.setbacks > 1)
+        if is_blamed:
+            self.fault, self.wait, self.setbacks = None, 0, 0
+        if is_blamed or self.evidence or self.doubt:
+            self.evidence = self.public_evidence = self.doubt = 0.0
+            self.passed, self.eager = 0, _EAGER_CHECKS
+        return was_told
+
     def note_attempt(self) -> None:
         self.eager = max(0, self.eager - 1)
 

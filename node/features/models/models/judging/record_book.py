@@ -16,22 +16,27 @@ from protocols.bounded import put_newest
 
 FILE = "model-records.json"
 FILE_BYTES_MAX = 1 << 21
-RECORDS_MAX, MARKS_MAX = 1_024, 512
+RECORDS_MAX, GRADES_MAX = 1_024, 512
+_CHECKS = 2
+"""The edition of the checks. The first, of release 0.7.0, could blame an honest server."""
 _SAVE_SECONDS = 10.0
 _LOSS = "all sellers of models are judged like new ones"
 
 
 class _File(msgspec.Struct, frozen=True):
     records: Annotated[list[tuple[str, Key, ModelRecord]], msgspec.Meta(max_length=RECORDS_MAX)]
-    marks: Annotated[dict[str, int], msgspec.Meta(max_length=MARKS_MAX)] = {}
+    grades: Annotated[dict[str, str], msgspec.Meta(max_length=GRADES_MAX)] = {}
+    checks: int = 1
 
 
 class ModelRecords(ForgivenessListener):
     def __init__(self, node: NodeContext) -> None:
         self._path = node.home.path / FILE
         self._records: dict[tuple[str, bytes], ModelRecord] = {}
-        self.marks: dict[str, int] = {}
-        """A model's right answers to a panel's questions, by a digest of its name and of those."""
+        self.grades: dict[str, str] = {}
+        """A model's mark for each of a panel's questions, by a digest of its name and of those."""
+        self.to_clear: list[bytes] = []
+        """The sellers that earlier checks have reported to others, which is to be taken back."""
         self._is_saved = True
         self._saving = trio.Lock()
         self._warning = ""
@@ -51,8 +56,8 @@ class ModelRecords(ForgivenessListener):
         self._records = {key: x for key, x in self._records.items() if key[1] != seller}
         self._is_saved = False
 
-    def note_mark(self, digest: str, right: int) -> None:
-        put_newest(self.marks, digest, right, MARKS_MAX)
+    def note_grade(self, digest: str, marks: str) -> None:
+        put_newest(self.grades, digest, marks, GRADES_MAX)
         self._is_saved = False
 
     def list_keys(self) -> list[tuple[str, bytes]]:
@@ -66,7 +71,10 @@ class ModelRecords(ForgivenessListener):
             self._warning = f"{problem.detail}. It will be written again, and {_LOSS}"
         else:
             self._records = {(model, seller): record for model, seller, record in file.records}
-            self.marks = file.marks
+            self.grades = file.grades
+            if file.checks < _CHECKS and file.records:
+                self.to_clear = [x for (_, x), record in self._records.items() if record.reopen()]
+                self._is_saved = False
 
     async def run(self) -> None:
         while True:
@@ -79,8 +87,9 @@ class ModelRecords(ForgivenessListener):
                 return
             self._is_saved = True
             copies = [(*key, msgspec.structs.replace(x)) for key, x in self._records.items()]
+            file = _File(copies, {**self.grades}, _CHECKS)
             try:
-                await trio.to_thread.run_sync(write_json, self._path, _File(copies, {**self.marks}))
+                await trio.to_thread.run_sync(write_json, self._path, file)
             except Problem as problem:
                 self._is_saved = False
                 self._warning = f"{problem.detail}; {problem.remedy}"

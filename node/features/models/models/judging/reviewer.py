@@ -15,20 +15,31 @@ from node.features.calls.calls.orders import Receipt
 from node.features.calls.calls.spending import Spending
 from node.features.calls.ratings.service import Ratings
 from node.features.models.models.fit import Source
-from node.features.models.models.judging.check import SPOTS, AskCopy, Check, Finding, Trials
+from node.features.models.models.judging.check import (
+    REPEATED_TOKENS,
+    Answer,
+    AskCopy,
+    Check,
+    Finding,
+    Trials,
+)
 from node.features.models.models.judging.checkers import Checkers, have_same_weights
-from node.features.models.models.judging.faults import Said, find_fault, is_endless, read_answer
+from node.features.models.models.judging.faults import (
+    Said,
+    find_fault,
+    is_endless,
+    outlasts_prompt,
+    read_answer,
+)
 from node.features.models.models.judging.logprobs import (
+    SPOTS,
     ask_for_logprobs,
+    choose_spots,
     is_checkable,
-    list_starts,
-    make_spot,
-    read_claims,
 )
 from node.features.models.models.judging.record import ModelRecord
 from node.features.models.models.judging.record_book import ModelRecords
 from node.features.models.models.judging.steering import Steering
-from node.features.models.models.judging.token_odds import Spot
 from node.features.models.models.judging.watch import KEPT_BYTES_MAX, Watch
 from node.features.models.models.message_requests import translate_message
 from node.features.models.models.nesting import Json
@@ -133,6 +144,8 @@ class Reviewer:
             record.note_compared(steering.stays, is_broken=True)
 
     async def run(self) -> None:
+        while self._records.to_clear:
+            self._node.services[Ratings].take_back_wrong(self._records.to_clear.pop())
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._check_in_turn)
             async for review in self._unjudged:
@@ -181,24 +194,28 @@ class Reviewer:
 
     async def _check(self, review: _Review) -> None:
         watch, seller = review.watch, review.receipt.seller
-        request, spots = await trio.to_thread.run_sync(_choose_spots, watch)
-        longest = max((len(spot.before) for spot in spots), default=0)
-        tokens = review.receipt.paid.inputs + 2 * longest // BYTES_PER_TOKEN
+        answer = await trio.to_thread.run_sync(_read_for_check, review)
+        longest = max((len(spot.before) for spot in answer.spots), default=0)
+        tokens = answer.inputs + max(2 * longest // BYTES_PER_TOKEN, 2 * REPEATED_TOKENS)
         checkers = self._checkers.list_for(review.model, seller, watch.sources, tokens)
         is_watched = self._is_watched(review)
-        cost_max = len(spots) * sum(sorted(checker.price for checker in checkers)[-2:])
+        cost_max = (SPOTS + 1) * sum(sorted(checker.price for checker in checkers)[-2:])
         if checkers and checkers[0].price == 0 and not self._can_pay(review, cost_max, is_watched):
             checkers, cost_max = [checker for checker in checkers if not checker.price], 0
-        if not spots:
-            self._records.open(review.model, seller).note_uncheckable()
-        if not (spots and checkers and self._can_pay(review, cost_max, is_watched)):
+        is_affordable = bool(checkers) and self._can_pay(review, cost_max, is_watched)
+        if not (answer.request and is_affordable):
+            if not answer.spots:
+                self._records.open(review.model, seller).note_uncheckable()
             return
         self._records.open(review.model, seller).note_attempt()
-        check = Check(request, spots, review.ask, self._trials)
-        finding = await check.run(checkers)
+        repeat_max = 2 * cost_max + self._checkers.compute_price(review.model, seller, tokens)
+        check = Check(answer, review.ask, self._trials)
+        finding = await check.run(checkers, self._can_pay(review, repeat_max, is_watched))
         self._save_up(review, 0 if is_watched else -check.spent)
         if finding is not None:
             self._note_finding(review, finding)
+        elif not (check.is_comparable or answer.spots):
+            self._records.open(review.model, seller).note_uncheckable()
 
     def _can_pay(self, review: _Review, cost: int, is_watched: bool) -> bool:
         asker = review.watch.asker
@@ -241,18 +258,18 @@ def _read(watch: Watch) -> tuple[Json, Said]:
 
 def _is_broken(review: _Review) -> bool:
     request, said = _read(review.watch)
+    if (said.is_cut and is_endless(said)) or outlasts_prompt(request, said):
+        return True
     # A seller must not excuse a broken answer by calling it cut.
     limit, paid = review.watch.meter.request.get_limit(), review.receipt.paid
     said.is_cut &= bool(paid.refusal) or 2 * paid.outputs >= (limit or _SHORTEST_CUT_TOKENS)
     return bool(find_fault(request, said))
 
 
-def _choose_spots(watch: Watch) -> tuple[Json, list[Spot]]:
-    """Without the seller's probabilities, only a greedy answer tells anything. Blocks."""
-    request, said = _read(watch)
-    if said.reasoning or said.text.lstrip().startswith("<think") or not request:
-        return request, []
-    claims = read_claims(watch.lines, said.text)
-    places = list(claims) or (list_starts(said.text) if request.get("temperature") == 0 else [])
-    chosen = _dice.sample(places, min(SPOTS, len(places)))
-    return request, [make_spot(said.text, place, claims.get(place)) for place in chosen]
+def _read_for_check(review: _Review) -> Answer:
+    """Blocks."""
+    request, said = _read(review.watch)
+    lines, receipt = review.watch.lines, review.receipt
+    spots = choose_spots(lines, said, request.get("temperature") == 0)
+    has_logprobs = any(b'"top_logprobs"' in line for line in lines)
+    return Answer(receipt.seller, request, spots, receipt.paid.inputs, has_logprobs)

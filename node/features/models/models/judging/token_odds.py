@@ -17,6 +17,8 @@ _HONEST_DISTANCE, _HONEST_GAP = 0.21, 0.12
 _GAP_MAX = 1.0
 _EXCESS_MAX = 0.3
 """No single answer decides."""
+_USUAL_TEMPERATURES = {0.1, 0.2, 0.3, 0.45, 0.6, 0.7, 0.85, 1.0, 1.3}
+_PENALTIES = (1.0, 0.4, 0.15, 0.03)
 
 
 class Spot(NamedTuple):
@@ -27,35 +29,46 @@ class Spot(NamedTuple):
     claim: Spread | None
 
 
-class Sampling(NamedTuple):
-    """How a request has its tokens drawn. One that `is_narrowed` allows only the likeliest."""
+class Reading(NamedTuple):
+    """What a server may have done to its probabilities before it reported them.
 
-    temperature: float = 1.0
-    is_narrowed: bool = False
-
-
-_PLAIN_SAMPLING = Sampling()
-
-
-def measure_distance(claim: Spread, reference: Spread, by: Sampling = _PLAIN_SAMPLING) -> float:
-    """The summed difference of the likeliest claimed tokens' probabilities.
-
-    Some servers report probabilities after the request's sampling, so the nearest reading counts.
+    It has divided the logits by the `temperature`, and multiplied the odds of each token that has
+    come before by the `penalty`.
     """
+
+    temperature: float
+    penalty: float
+
+
+def measure_distance(claim: Spread, reference: Spread) -> float:
+    """The summed difference of the likeliest claimed tokens' probabilities."""
     tokens = sorted(claim, key=claim.__getitem__, reverse=True)[:CLAIMED_TOKENS]
-    readings = [reference]
-    if by.temperature != 1 and by.temperature >= 0.05:
-        powers = {token: odds ** (1 / by.temperature) for token, odds in reference.items()}
-        readings.append(_scale(powers, 1.0))
-    if by.is_narrowed:
-        claimed = sum(claim[token] for token in tokens)
-        readings += [_scale({x: each.get(x, 0.0) for x in tokens}, claimed) for each in readings]
     # A claim of nothing but unlikely tokens must not look near.
     missed = max((odds for x, odds in reference.items() if x not in claim), default=0.0)
     if len(claim) < CLAIMED_TOKENS:  # the client has asked for fewer, so a close one may be missing
         missed -= min((reference.get(token, 0.0) for token in claim), default=0.0)
-    distances = (sum(abs(claim[x] - reading.get(x, 0.0)) for x in tokens) for reading in readings)
-    return max(min(distances), missed)
+    return max(sum(abs(claim[x] - reference.get(x, 0.0)) for x in tokens), missed)
+
+
+def list_readings(temperature: float | None) -> list[Reading]:
+    """Without a `temperature` in its request, a server may take the model's own."""
+    temperatures = _USUAL_TEMPERATURES if temperature is None else {1.0, min(temperature, 2) or 1.0}
+    return [Reading(x, penalty) for x in temperatures for penalty in _PENALTIES]
+
+
+def undo_sampling(spot: Spot, reference: Spread, prompt: str, by: Reading) -> Spot:
+    """The spot with the claim that such a server would have made before its sampling.
+
+    The claim's sum is lost, as it is by `top_p`, so it gets that of the same tokens in `reference`.
+    """
+    if not spot.claim:
+        return spot
+    earlier = (prompt + spot.before).encode(errors="replace")
+    odds = {
+        token: value ** max(by.temperature, 0.0) / (by.penalty if token in earlier else 1)
+        for token, value in spot.claim.items()
+    }
+    return spot._replace(claim=_scale(odds, sum(reference.get(x, 0.0) for x in odds)))
 
 
 def _scale(spread: Spread, total: float) -> Spread:
@@ -79,14 +92,23 @@ def measure_gap(spot: Spot, reference: Spread, prompt: str) -> float | None:
 
 
 def compute_excess(
-    spots: Sequence[Spot], references: Sequence[Spread], by: Sampling, prompt: str
+    spots: Sequence[Spot], references: Sequence[Spread], prompt: str
 ) -> float | None:
     """The excess of an answer against another copy's spreads; None if they tell nothing."""
     pairs = list(zip(spots, references, strict=True))
-    if distances := [measure_distance(x.claim, y, by) for x, y in pairs if x.claim]:
+    if distances := [measure_distance(x.claim, y) for x, y in pairs if x.claim]:
         return min(_EXCESS_MAX, fmean(distances) - _HONEST_DISTANCE)
     gaps = [gap for pair in pairs if (gap := measure_gap(*pair, prompt)) is not None]
     return min(_EXCESS_MAX, fmean(gaps) - _HONEST_GAP) if gaps else None
+
+
+def compute_least_excess(
+    spots: Sequence[Spot], references: Sequence[Spread], prompt: str, temperature: float | None
+) -> float:
+    """The excess under the reading that suits the seller best, for all spots at once."""
+    pairs = list(zip(spots, references, strict=True))
+    undone = ([undo_sampling(*x, prompt, by) for x in pairs] for by in list_readings(temperature))
+    return min(compute_excess(each, references, prompt) or 0.0 for each in (spots, *undone))
 
 
 def do_agree(one: Sequence[Spread], other: Sequence[Spread]) -> bool:

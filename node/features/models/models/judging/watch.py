@@ -3,6 +3,9 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 
+import trio
+
+from node.features.calls.calls.exchanges import Paid
 from node.features.calls.calls.orders import Receipt
 from node.features.models.models.fit import Source
 from node.features.models.models.judging.logprobs import hide_logprobs
@@ -13,6 +16,25 @@ from protocols.calls.metering import TokenMeter
 KEPT_BYTES_MAX = 16 << 20
 """A longer answer is not judged."""
 _BYTES_PER_LINE = 64
+
+
+class Withdrawal:
+    """Lets a panel cancel a call that it no longer needs, and still learn its price."""
+
+    def __init__(self) -> None:
+        self.is_withdrawn = False
+        """Set before such a cancellation, which then does not count against the seller."""
+        self.is_bought = False
+        self.bill: Paid | None = None
+        self._billed = trio.Event()
+
+    def note_bill(self, bill: Paid) -> None:
+        self.bill = bill
+        self._billed.set()
+
+    async def wait_for_bill(self) -> None:
+        if self.is_bought:
+            await self._billed.wait()
 
 
 @dataclass(eq=False)
@@ -29,6 +51,7 @@ class Watch:
     is_checkable: bool
     with_logprobs: bytes | None
     asker: Asker | None = field(default_factory=ASKER.get)
+    withdrawal: Withdrawal = field(default_factory=Withdrawal)
     lines: list[bytes] = field(default_factory=list)
     size: int = 0
 

@@ -1,35 +1,18 @@
 """Counts a panel's answers, and says whom to ask next. It does no I/O."""
 
 import math
-import re
-from collections.abc import Sequence
-from contextlib import suppress
+from collections.abc import Collection, Sequence
 
-import msgspec
-
+from node.features.models.models.panels.spelling import normalize
 from protocols.votes.fold import OPEN_OPTIONS
 
-_THOUGHTS = re.compile(r"\A\s*<think>.*?</think>", re.DOTALL)
-_FENCE = re.compile(r"\A```\w*\n(.*)\n```\Z", re.DOTALL)
-_FINAL_STOP = re.compile(r"(\.{1,3}|(?<![\d!])!{1,3})\Z")
-_DECORATION = " \t\r\n\"'`*"
 _WEIGHT_MIN = 0.01
 
 
-def normalize(text: str) -> str:
-    """One spelling for answers that differ only in capitals, spaces, quotes or JSON's layout."""
-    text = _FENCE.sub(r"\1", _THOUGHTS.sub("", text).strip())
-    if text.startswith(("{", "[")):
-        with suppress(ValueError, RecursionError):
-            return msgspec.json.encode(msgspec.json.decode(text), order="sorted").decode()
-    return " ".join(
-        _FINAL_STOP.sub("", text.strip(_DECORATION)).strip(_DECORATION).casefold().split()
-    )
-
-
-def compute_weight(right: int, asked: int) -> float:
-    """The log-odds by which a model is better than a guess."""
-    return max(_WEIGHT_MIN, math.log((right + 1) / (asked - right + 1) * (OPEN_OPTIONS - 1)))
+def compute_weight(right: int, answered: int) -> float:
+    """The log-odds by which a model has shown itself better than a guess."""
+    odds = (right + 1) / (answered - right + 1) * (OPEN_OPTIONS - 1)
+    return max(_WEIGHT_MIN, math.log(odds)) if right else _WEIGHT_MIN
 
 
 class Ballot:
@@ -53,13 +36,18 @@ class Ballot:
         totals = [(sum(self._weights[x] for x in group), group[0]) for group in groups.values()]
         return sorted(totals, key=lambda total: -total[0])
 
-    def list_next(self) -> list[int]:
-        """The fewest further members that could decide; none once the others cannot change it."""
+    def list_next(self, late: Collection[int] = ()) -> list[int]:
+        """The fewest further members that could decide, even if the `late` ones never answer.
+
+        Without such, the list is empty once the others cannot change the result.
+        """
         first, second, *_ = (*(weight for weight, _ in self._rank()), 0.0, 0.0)
         lead = first - second
         unasked = [member for member in self._order if member not in self._answers]
+        doubt = sum(self._weights[member] for member in unasked if member in late)
+        unasked = [member for member in unasked if member not in late]
         chosen = []
-        while unasked and lead <= sum(self._weights[member] for member in unasked):
+        while unasked and lead <= doubt + sum(self._weights[member] for member in unasked):
             chosen.append(unasked.pop(0))
             lead += self._weights[chosen[-1]]
         return chosen

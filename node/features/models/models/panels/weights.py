@@ -1,24 +1,42 @@
 """Weighs a panel's members by their results on questions with known answers."""
 
 import hashlib
+import math
 from collections import defaultdict
 from collections.abc import Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 import msgspec
 import trio
 
-from node.features.models.models.judging.record_book import MARKS_MAX, ModelRecords
+from node.features.models.models.judging.record_book import GRADES_MAX, ModelRecords
 from node.features.models.models.nesting import Json
-from node.features.models.models.panels.ballot import compute_weight, normalize
-from node.features.models.models.panels.members import CALLS_AT_ONCE, Members
+from node.features.models.models.panels.ballot import compute_weight
+from node.features.models.models.panels.marking import is_right
+from node.features.models.models.panels.members import CALLS_AT_ONCE, Members, Reply
 from node.features.models.models.panels.questions import Question, read_questions
+from node.features.models.models.schemas import MemberGrade
 from node.home.config_calls import Panel
 from node.place import NodeContext
 from protocols.bounded import put_newest
 
 ROLE = "known answers"
-_ANSWER_TOKENS = 1_024
+_ANSWER_TOKENS, _LONGER_ANSWER_TOKENS = 1_024, 8_192
+_RETRY_SECONDS = (2, 8, 30, 120)
+_REST_SECONDS = 600
+"""After the retries, only a request that comes so much later begins further ones."""
+_FIRST_WAIT_SECONDS = 30
+"""A request waits no longer for its members' grades while none of them answers."""
+_RIGHT, _WRONG, _OPEN, _VOID = "+-?0"
+"""A question is void if its answer was paid for, but was empty or never ended."""
+
+
+@dataclass(frozen=True)
+class _Exam:
+    model: str
+    questions: Sequence[Question]
+    digest: str
 
 
 class Weights:
@@ -28,49 +46,105 @@ class Weights:
         self._home = node.home.path
         self._records = node.services[ModelRecords]
         self._grading = defaultdict[str, trio.Lock](trio.Lock)
-        self._results: dict[str, dict[int, bool]] = {}
-        """By a mark's digest, while it is incomplete: whether each answered question was right."""
+        self._resting_until: dict[str, float] = {}
+        """By an exam's digest: until then, no request has its open questions asked."""
+        self._nursery: trio.Nursery | None = None
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as self._nursery:
+            await trio.sleep_forever()
+
+    async def describe(self, panel: Panel) -> list[MemberGrade]:
+        """The grades so far, if the panel has known answers. Raises Problem."""
+        return list(map(self._describe, await self._list_exams(panel)))
 
     async def find(self, panel: Panel, members: Members) -> list[float]:
         """Raises Problem if the file cannot be read."""
-        if not panel.known_answers:
+        if not (exams := await self._list_exams(panel)):
             return [1.0] * len(panel.models)
+        graded = members.make_graded(_FIRST_WAIT_SECONDS)
+        async with self._grading[panel.known_answers]:
+            for exam in exams:
+                if exam.digest not in self._records.grades:
+                    await self._ask_open(exam, graded)
+                self._retry_later(exam, members)
+        members.replies += graded.replies
+        return [self._describe(exam).weight for exam in exams]
+
+    async def _list_exams(self, panel: Panel) -> list[_Exam]:
+        if not panel.known_answers:
+            return []
         path = self._home / Path(panel.known_answers).expanduser()
         questions = await trio.to_thread.run_sync(read_questions, path)
-        # The marks serve all requests, so this one's requirements must not choose the copies.
-        graded = members.without_requirements()
-        async with self._grading[panel.known_answers]:
-            marks = [await self._grade(model, questions, graded) for model in panel.models]
-        return [compute_weight(right, len(questions)) for right in marks]
+        digests = (hashlib.sha256(msgspec.json.encode((x, questions))) for x in panel.models)
+        pairs = zip(panel.models, digests, strict=True)
+        return [_Exam(model, questions, digest.hexdigest()[:32]) for model, digest in pairs]
 
-    async def _grade(self, model: str, questions: Sequence[Question], members: Members) -> int:
-        """The right answers. If a model or the token fails, a later request asks the rest."""
-        digest = hashlib.sha256(msgspec.json.encode((model, questions))).hexdigest()[:32]
-        if (known := self._records.marks.get(digest)) is not None:
-            return known
-        results = self._results.get(digest, {})
-        put_newest(self._results, digest, results, MARKS_MAX)
-        waiting = [index for index in range(len(questions)) if index not in results]
-        is_limited = False
-        for start in range(0, len(waiting), CALLS_AT_ONCE):
-            calls = (
-                (x, model, _make_request(questions[x])) for x in waiting[start:][:CALLS_AT_ONCE]
-            )
-            replies = await members.ask_all(calls, ROLE)
-            for index, reply in replies.items():
-                if reply.receipt is not None:
-                    expected = normalize(str(questions[index].answer))
-                    results[index] = normalize(reply.text or "") == expected
-                elif reply.problem and reply.problem.type == "limit-reached":
-                    is_limited = True
-            if is_limited or results.keys().isdisjoint(replies):
+    def _get_marks(self, exam: _Exam) -> str:
+        count = len(exam.questions)
+        return self._records.grades.get(exam.digest, "").ljust(count, _OPEN)[:count]
+
+    def _describe(self, exam: _Exam) -> MemberGrade:
+        marks = self._get_marks(exam)
+        right, answered = marks.count(_RIGHT), marks.count(_RIGHT) + marks.count(_WRONG)
+        return MemberGrade(exam.model, right, answered, len(marks), compute_weight(right, answered))
+
+    def _retry_later(self, exam: _Exam, members: Members) -> None:
+        """The task keeps this request's context, and so spends its token."""
+        is_due = trio.current_time() >= self._resting_until.get(exam.digest, -math.inf)
+        if is_due and _OPEN in self._get_marks(exam) and self._nursery is not None:
+            put_newest(self._resting_until, exam.digest, math.inf, GRADES_MAX)
+            self._nursery.start_soon(self._retry, exam, members)
+
+    async def _retry(self, exam: _Exam, members: Members) -> None:
+        rest_s = _REST_SECONDS
+        for seconds in _RETRY_SECONDS:
+            await trio.sleep(seconds)
+            if not await self._ask_open(exam, members.make_graded(math.inf)):
+                rest_s = 0  # the next request may have another token
                 break
-        else:  # a few questions that always fail must not delay each request
-            self._records.note_mark(digest, sum(results.values()))
-            del self._results[digest]
-        return sum(results.values())
+        put_newest(self._resting_until, exam.digest, trio.current_time() + rest_s, GRADES_MAX)
+
+    async def _ask_open(self, exam: _Exam, members: Members) -> bool:
+        """Ask the open questions, while the model answers. False if the token cannot pay."""
+        marks = list(self._get_marks(exam))
+        waiting = [index for index, mark in enumerate(marks) if mark == _OPEN]
+        for start in range(0, len(waiting), CALLS_AT_ONCE):
+            replies = await _ask(exam, waiting[start:][:CALLS_AT_ONCE], members)
+            for index, reply in replies.items():
+                marks[index] = await trio.to_thread.run_sync(_mark, exam, index, reply)
+            self._records.note_grade(exam.digest, "".join(marks))
+            if any(map(_is_unaffordable, replies.values())):
+                return False
+            if all(marks[index] == _OPEN for index in replies):
+                break
+        return True
 
 
-def _make_request(question: Question) -> Json:
+async def _ask(exam: _Exam, indexes: Sequence[int], members: Members) -> dict[int, Reply]:
+    """An answer that our limit has cut is asked once more, since a model may think at length."""
+    replies: dict[int, Reply] = {}
+    for tokens in (_ANSWER_TOKENS, _LONGER_ANSWER_TOKENS):
+        calls = ((x, exam.model, _make_request(exam.questions[x], tokens)) for x in indexes)
+        replies |= await members.ask_all(calls, ROLE)
+        indexes = [x for x in indexes if replies[x].said.is_cut and not replies[x].problem]
+    return replies
+
+
+def _make_request(question: Question, tokens: int) -> Json:
     messages = [{"role": "user", "content": question.question}]
-    return {"messages": messages, "temperature": 0, "max_tokens": _ANSWER_TOKENS}
+    return {"messages": messages, "temperature": 0, "max_tokens": tokens}
+
+
+def _is_unaffordable(reply: Reply) -> bool:
+    is_refused = reply.problem is not None and reply.problem.status == 401
+    is_limited = reply.problem is not None and reply.problem.type == "limit-reached"
+    return is_refused or is_limited or bool(reply.receipt and reply.receipt.paid.refusal)
+
+
+def _mark(exam: _Exam, index: int, reply: Reply) -> str:
+    if reply.receipt is None or _is_unaffordable(reply):
+        return _OPEN
+    if not reply.is_whole:
+        return _VOID
+    return _RIGHT if is_right(reply.said.text, exam.questions[index], exam.questions) else _WRONG

@@ -1,0 +1,40 @@
+"""Separates an answer from the thoughts that a server has left in its text. It does no I/O."""
+
+import re
+
+_NAME = r"(?:\w{1,8}:)?(?:think|thinking|thought|reasoning)"
+_OPENING = re.compile(
+    rf"<{_NAME}>|\[THINK\]|◁think▷|<\|begin_of_thought\|>|<\|START_THINKING\|>"
+    r"|<\|channel\|?>(?:analysis|thought)|<\|think\|>|Here is my thought process:"
+)
+_CLOSING = re.compile(
+    rf"</{_NAME}>|\[/THINK\]|◁/think▷|<\|end_of_thought\|>|<\|END_THINKING\|>|<channel\|>"
+    r"|<\|channel\|>final<\|message\|>|\[BEGIN FINAL RESPONSE\]|Here is my response:"
+)
+_WRAPPING = re.compile(
+    r"\A(?:<answer>|<response>|<\|begin_of_solution\|>|<\|START_RESPONSE\|>)"
+    r"|(?:</answer>|</response>|<\|end_of_solution\|>|<\|END_RESPONSE\|>|<\|(?:return|end)\|>"
+    r"|\[END FINAL RESPONSE\])\Z"
+)
+_QUOTES = ("`", '"', "'")
+
+
+def drop_thoughts(text: str) -> str:
+    """The text after the thoughts; empty if they never end.
+
+    Many templates open the thoughts in the prompt, so a closing mark alone counts too. Marks that
+    an answer quotes, or opens in its middle, are part of it.
+    """
+    is_opened = bool(_OPENING.match(text.lstrip()))
+    marks = (x for x in _CLOSING.finditer(text) if not _is_quoted(text, x))
+    if (closing := next(marks, None)) is None:
+        return "" if is_opened else text
+    is_tag = not closing[0].endswith(":")
+    if not is_opened and (not is_tag or _OPENING.search(text, 0, closing.start())):
+        return text
+    return _WRAPPING.sub("", text[closing.end() :].strip()).strip()
+
+
+def _is_quoted(text: str, mark: re.Match[str]) -> bool:
+    before = text[max(0, mark.start() - 1) : mark.start()]
+    return before in _QUOTES and text.startswith(before, mark.end())
