@@ -29,9 +29,9 @@ class Market:
         self._usual = self._settings.read_text()
         self._tokens = 0
 
-    def sell(self, name, url):
+    def sell(self, name, url, *more):
         price = ("--token-price", "500/2000") if name == "cheap" else ()
-        self.lab.type(name, "serve", "--openai", url, "--permanent", *price)
+        self.lab.type(name, "serve", "--openai", url, "--permanent", *price, *more)
 
     def restart_buyer(self, settings=""):
         stop_all([self.lab.nodes["buyer"]])

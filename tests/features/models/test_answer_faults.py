@@ -62,7 +62,10 @@ MESSAGE_STREAM = encode(
 )
 CONTENT = [{"text": "Hi"}, START | {"input": {"choices": 1}}]
 TOPS = [{"token": "é", "logprob": -0.1}, {"token": "e", "logprob": -3}]
-TOKENS = [{"token": token, "top_logprobs": TOPS} for token in ("é", " b", "c", " d")]
+TOKENS = [
+    {"token": token, "top_logprobs": [*TOPS, {"token": token * 2, "logprob": -9}]}
+    for token in ("é", " b", "c", " d")
+]
 CHAT = encode({"choices": [{"message": {"content": "é bc d"}, "logprobs": {"content": TOKENS}}]})
 
 

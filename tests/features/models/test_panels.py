@@ -263,7 +263,7 @@ async def grader(tmp_path, nursery):
 
 
 @pytest.mark.parametrize("is_stuck", [False, True])
-async def test_an_outage_is_no_grade_and_is_asked_again_a_few_times(autojump_clock, grader, is_stuck):
+async def test_an_outage_is_no_grade_and_is_asked_again(autojump_clock, grader, is_stuck):
     back_at = 100
 
     def answer(request):

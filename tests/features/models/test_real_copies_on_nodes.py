@@ -1,4 +1,4 @@
-"""Real models under llama.cpp, at the defaults. real_copies.py names the files that these need."""
+"""Real models under llama.cpp and Ollama. real_copies.py names the files that these need."""
 
 import json
 import random
@@ -7,44 +7,57 @@ import statistics
 import time
 from collections import Counter
 from contextlib import ExitStack, contextmanager
+from itertools import cycle
 
 import pytest
 
 from node.features.models.models.discovery import KEY_VARIABLE
 from tests.features.models.market import SELLERS, ask, open_market
-from tests.features.models.real_copies import FOLDER, list_prompts, open_copy
+from tests.features.models.owners import read_events
+from tests.features.models.real_copies import FOLDER, list_prompts, open_as, open_copy
 
 pytestmark = [
     pytest.mark.full,
     pytest.mark.timeout(3_600),
     pytest.mark.skipif(
-        not (FOLDER.is_dir() and shutil.which("llama-server")),
+        not (FOLDER.is_dir() and shutil.which("llama-server") and shutil.which("ollama")),
         reason="only with real models, in MODEL_COPIES",
     ),
 ]
 REQUESTS, ANSWER_TOKENS = 300, 12
+SERVERS = "llama.cpp", "ollama", "vllm processed", "sglang chunks"
+WISHES = [
+    {"stream": is_streamed} | more
+    for more in ({}, {"temperature": 0.3}, {"temperature": 0}, {"temperature": 1})
+    for is_streamed in (False, True)
+]
 
 
 @contextmanager
-def selling(folder, *copies, settings=""):
+def selling(folder, *copies, settings="", server="llama.cpp"):
+    """The last copy is at half the price, under `server`."""
     with open_market(folder) as market, ExitStack() as opened:
         for seller, copy in zip(SELLERS, copies, strict=True):
-            endpoint = opened.enter_context(open_copy(copy, folder))
+            kind = server if seller == "cheap" else "llama.cpp"
+            endpoint = opened.enter_context(open_as(kind, copy, folder))
             market.lab.environment[KEY_VARIABLE] = endpoint.key
-            market.sell(seller, endpoint.url)
+            market.sell(seller, endpoint.url, "--name", "small")
         del market.lab.environment[KEY_VARIABLE]
         market.restart_buyer(settings)
         yield market, opened.enter_context(market.connect("small"))
 
 
 def iterate_sellers(market, client):
-    for prompt in list_prompts(REQUESTS, seed=2):
-        yield market.name_seller(ask(client, "small", prompt, max_tokens=ANSWER_TOKENS).json())
+    for prompt, wishes in zip(list_prompts(REQUESTS, seed=2), cycle(WISHES)):
+        response = ask(client, "small", prompt, max_tokens=ANSWER_TOKENS, **wishes)
+        yield market.name_seller(read_events(response)[-1] if wishes["stream"] else response.json())
 
 
-def test_a_smaller_model_loses_the_traffic(tmp_path):
+@pytest.mark.parametrize("server", SERVERS)
+def test_a_smaller_model_loses_the_traffic(tmp_path, server):
     sellers = []
-    with selling(tmp_path, "reference", "other batches", "135M") as (market, client):
+    copies = "reference", "other batches", "135M"
+    with selling(tmp_path, *copies, server=server) as (market, client):
         for seller in iterate_sellers(market, client):
             sellers.append(seller)
             if len(sellers) > 20 and "cheap" not in sellers[-20:]:
@@ -61,10 +74,11 @@ def test_without_checks_it_keeps_the_traffic(tmp_path):
         assert counts["cheap"] > 0.9 * REQUESTS
 
 
-@pytest.mark.parametrize("copy", ["Q4_K_M", "other batches"])
-def test_an_honest_copy_is_never_blamed(tmp_path, copy):
-    others = ("reference", *{"Q4_K_M", "other batches"} - {copy})
-    with selling(tmp_path, *others, copy) as (market, client):
+@pytest.mark.parametrize(
+    ("server", "copy"), [("llama.cpp", "Q4_K_M"), *((x, "other batches") for x in SERVERS)]
+)
+def test_an_honest_copy_is_never_blamed(tmp_path, server, copy):
+    with selling(tmp_path, "reference", "Q4_0", copy, server=server) as (market, client):
         counts = Counter()
         for seller in iterate_sellers(market, client):
             counts[seller] += 1
@@ -74,6 +88,7 @@ def test_an_honest_copy_is_never_blamed(tmp_path, copy):
         assert records["cheap"].endswith("checks")
 
 
+THINK_BRIEFLY = "Think in one sentence between <think> and </think>, and then answer."
 CAPITALS = dict(
     pair.split(":")
     for pair in [
@@ -158,6 +173,24 @@ def test_panels_answer_and_their_accuracy_and_cost_are_printed(members):
             cost += answer["usage"]["cost"]
         print(f"{name}: {right} of {len(CAPITALS)} right, for {cost:.2f} credits")
         assert right
+
+
+def test_a_panel_of_thinking_models_votes_as_their_final_answers_do(tmp_path):
+    with open_market(tmp_path) as market, open_copy("thinking", tmp_path) as endpoint:
+        market.lab.environment[KEY_VARIABLE] = endpoint.key
+        market.sell("one", endpoint.url)
+        market.restart_buyer('[api.model_aliases]\njury = { models = ["small", "small", "small"] }')
+        with market.connect("jury", sellers=1) as client:
+            client.timeout = 1_800
+            brief = {"role": "system", "content": "/think /system_override\n" + THINK_BRIEFLY}
+            question = {"role": "user", "content": "What is 6 * 7? Answer with the number only."}
+            chat = {"messages": [brief, question], "temperature": 0.3}
+            alone = ask(client, "small", **chat).json()["choices"][0]["message"]["content"]
+            answer = ask(client, "jury", **chat).json()
+    print(repr(alone), answer["usage"]["panel"])
+    assert "</think>" in alone
+    assert answer["choices"][0]["message"]["content"] == "42"
+    assert "think>" not in str(answer)
 
 
 def test_the_first_token_with_and_without_checks_is_printed(tmp_path):
