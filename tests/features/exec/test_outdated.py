@@ -119,6 +119,16 @@ def test_an_outdated_program_is_set_aside_and_undo_brings_it_back(tmp_path, igno
     assert read_tree(trip.home) == before
 
 
+@pytest.mark.parametrize("setup", [CARGO, "echo 1 > Cargo.toml"])
+def test_cargos_notes_on_a_partners_compiler_are_no_result(tmp_path, setup):
+    trip = Trip(tmp_path, setup)
+    before = read_tree(trip.home).get("target/.rustc_info.json")
+    for _ in range(2):
+        report = trip.run(put("target/.rustc_info.json", text="theirs"))
+        assert not report.held
+    assert read_tree(trip.home).get("target/.rustc_info.json") == before
+
+
 def test_an_undo_restores_the_times_by_which_a_tool_knows_what_is_fresh(tmp_path):
     trip = Trip(tmp_path, put("stamp.log") + "touch -d 2020-01-01 stamp.log")
     before = (trip.home / "stamp.log").stat().st_mtime_ns
