@@ -6,7 +6,6 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from itertools import takewhile
 
 from econode.folders.scope import holds_home, is_within
 from econode.formats.commands.container_paths import (
@@ -77,8 +76,8 @@ class Installations:
         self._add_linked_and_loaded()
         for library in libraries:
             kind = PartKind.OWN_CODE if library.tool.is_handwritten else PartKind.PACKAGES
-            for folder in map(os.fsencode, library.own):
-                self._add(folder, kind, tuple(map(os.fsencode, library.tool.only)))
+            for own in library.own:
+                self._add(os.fsencode(own), kind, tuple(map(os.fsencode, library.list_going(own))))
 
     def list_parts(self) -> list[Part]:
         """The outermost ones. A shared folder of programs gets mount points for those within it."""
@@ -219,16 +218,38 @@ class Installations:
         below = (x[len(y) :] for x in part.targets for y in homes if x.startswith(y + b"/"))
         return [*part.targets, *dict.fromkeys(HOME.encode() + path for path in below)]
 
-    def list_before_system(self) -> list[bytes]:
-        """The folders on the PATH whose programs take precedence over those of /usr/bin."""
+    def list_shadowed(self, staying: bytes, parts: Sequence[Part]) -> list[bytes]:
+        """The programs at or below a path that the PATH finds, while a container finds others."""
         folders = _list_paths(self._variables.get("PATH", ""))
-        return list(takewhile(lambda folder: os.path.realpath(folder) != b"/usr/bin", folders))
+        names = {os.path.basename(staying)} if os.path.dirname(staying) in folders else set()
+        for folder in folders:
+            if is_within(folder, staying):
+                with suppress(OSError):
+                    names.update(os.listdir(folder))
+        if not names:
+            return []
+        theirs = _list_paths(self.list_variables(parts)["PATH"])
+        return [
+            name
+            for name in sorted(names)
+            if is_within(next(_find_programs(name, folders), b"/"), staying)
+            and any(not _leads_into(path, staying) for path in _find_programs(name, theirs))
+        ]
 
     def list_unusable(self) -> list[bytes]:
         """The folders on the PATH whose programs cannot go. Environments stand in for pyenv's."""
         folders = dict.fromkeys(_list_paths(self._variables.get("PATH", "")))
         unusable = (x for x in folders if _UNUSABLE.search(x + b"/") and os.path.isdir(x))
         return [folder for folder in unusable if not folder.endswith(b"pyenv/shims")]
+
+
+def _find_programs(name: bytes, folders: Iterable[bytes]) -> Iterator[bytes]:
+    paths = (os.path.join(folder, name) for folder in folders)
+    return (path for path in paths if os.path.isfile(path) and os.access(path, os.X_OK))
+
+
+def _leads_into(path: bytes, top: bytes) -> bool:
+    return is_within(path, top) or is_within(os.path.realpath(path), top)
 
 
 def _list_outward_links() -> Iterator[tuple[bytes, bytes]]:

@@ -35,8 +35,9 @@ class Tool(NamedTuple):
     """A project uses it if the command names one of its `programs`, or a file has its `sign`.
 
     `find` lists the folders in which it looks for packages. They are searched for secrets as
-    published code, unless they are `handwritten`. If there is an `only`, just those paths of a
-    folder go, and it has packages if the first does. Without a lock, it `takes_any_version`.
+    published code, unless they are `handwritten`. If it has `stores`, its packages lie at those
+    paths of a folder, and nothing else goes but its `extras`. Without a lock, it
+    `takes_any_version`.
     """
 
     name: str
@@ -44,7 +45,8 @@ class Tool(NamedTuple):
     sign: str
     find: Callable[[Variables], list[str]]
     make_variables: Callable[[Sequence[str]], Variables]
-    only: tuple[str, ...] = ()
+    stores: tuple[str, ...] = ()
+    extras: tuple[str, ...] = ()
     takes_any_version: bool = False
     is_handwritten: bool = False
 
@@ -58,6 +60,14 @@ class Library(NamedTuple):
     is_named: bool
     """Whether the command itself names the tool."""
 
+    def list_going(self, folder: str) -> list[str]:
+        """The only paths of an own folder that go; none if all do. Raises OSError."""
+        if not self.tool.stores:
+            return []
+        # The folder covers conda's at the seller, where Julia also keeps its standard library.
+        condas = _list_condas(os.path.realpath(folder))
+        return sorted({*self.tool.stores, *self.tool.extras, *condas})
+
     def list_replaceable(self, folder: str) -> list[str]:
         """The packages in an own folder of which the tool also finds a version elsewhere."""
         if not self.tool.takes_any_version:
@@ -67,11 +77,11 @@ class Library(NamedTuple):
 
     def name_packages(self, paths: Iterable[str]) -> set[str]:
         """The packages whose own folders or files are among these paths within a folder."""
-        below = (os.path.relpath(path, *self.tool.only[:1] or ["."]) for path in paths)
+        below = (os.path.relpath(path, *self.tool.stores[:1] or ["."]) for path in paths)
         return {_GEM_VERSION.sub("", path) for path in below if "/" not in path}
 
     def _list(self, folder: str) -> list[str]:
-        return [_GEM_VERSION.sub("", x) for x in _list_names(folder, *self.tool.only[:1])]
+        return [_GEM_VERSION.sub("", x) for x in _list_names(folder, *self.tool.stores[:1])]
 
 
 def _list_names(*path: str) -> list[str]:
@@ -165,11 +175,8 @@ _TOOLS = (
         r".*\.jl",
         _by_asking("julia", "--startup-file=no", "-e", f'println.("{_MARK}", DEPOT_PATH)'),
         partial(_join_in, "JULIA_DEPOT_PATH"),
-        # The last ones are Julia's own, which conda keeps in the same folder.
-        only=(
-            *("packages", "artifacts", "compiled", "environments", "registries", "juliaup"),
-            *("base", "base.cache", "stdlib", "Compiler", "test", "cert.pem", "julia-config.jl"),
-        ),
+        stores=("packages", "juliaup"),
+        extras=("artifacts", "compiled", "environments", "registries"),
     ),
     Tool("Maven", "mvn mvnw", r"pom\.xml", _find_mavens, _tell_maven),
     Tool(
@@ -178,7 +185,7 @@ _TOOLS = (
         r"(build|settings)\.gradle(\.kts)?",
         _find_gradles,
         partial(_join_in, "GRADLE_USER_HOME"),
-        only=("caches/modules-2", "wrapper/dists", "jdks"),
+        stores=("caches/modules-2", "wrapper/dists", "jdks"),
     ),
     Tool(
         "Ruby",
@@ -186,7 +193,8 @@ _TOOLS = (
         r"Gemfile|Rakefile|.*\.(rb|gemspec)",
         _by_asking("ruby", "-e", f"Gem.path.each {{ |x| puts '{_MARK}' + x }}"),
         partial(_join_in, "GEM_PATH"),
-        only=("gems", "specifications", "extensions", "bundler", "plugins", "bin"),
+        stores=("gems",),
+        extras=("specifications", "extensions", "bundler", "plugins", "bin"),
         takes_any_version=True,
     ),
     Tool(
@@ -258,12 +266,11 @@ def _is_own(folder: str, tool: Tool, root: str, variables: Variables) -> bool:
     """Whether a real folder has packages that come with neither the system nor the tool."""
     if is_within(folder, root, *(x for x in BASE_PARTS if x != "/var"), "/var/lib"):
         return False
-    packages = os.path.join(folder, *tool.only[:1])
-    if not (names := _list_names(packages)):
+    stores = [os.path.join(folder, x) for x in tool.stores] or [folder]
+    if not (filled := {store: names for store in stores if (names := _list_names(store))}):
         return False
-    if prefix := _find_conda_prefix(folder):
-        below = os.path.relpath(packages, prefix)
-        return not _list_condas(prefix, below).issuperset(names)
+    if _find_conda_prefix(folder):
+        return any(not _list_condas(store).issuperset(names) for store, names in filled.items())
     programs = (shutil.which(x, path=variables["PATH"]) for x in tool.programs.split())
     bins = (os.path.dirname(os.path.realpath(x)) for x in programs if x)
     prefixes = (os.path.dirname(x) for x in bins if x.endswith("/bin"))
@@ -277,9 +284,12 @@ def _find_conda_prefix(folder: str) -> str:
     return ""
 
 
-def _list_condas(prefix: str, folder: str) -> set[str]:
-    """The names that conda's packages have put into a folder of their environment."""
-    listed = re.compile(rb'"%b/([^/"]+)' % re.escape(os.fsencode(folder)))
+def _list_condas(folder: str) -> set[str]:
+    """The names that conda's packages have put into a real folder."""
+    if not (prefix := _find_conda_prefix(folder)):
+        return set()
+    below = os.fsencode(os.path.relpath(folder, prefix))
+    listed = re.compile(rb'"%b/([^/"]+)' % re.escape(below))
     names: set[bytes] = set()
     for record in glob.glob("conda-meta/*.json", root_dir=prefix):
         with open(os.path.join(prefix, record), "rb") as file:

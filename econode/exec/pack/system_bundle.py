@@ -3,7 +3,6 @@
 import os
 import time
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from functools import partial
 
 from msgspec.structs import replace
@@ -77,7 +76,7 @@ class SystemBundle:
             raise Problem("too-large", detail, where="PATH", remedy="shorten it for this command")
         variables = use.found.list_variables(use.installations)
         search_path = os.fsencode(variables.pop("PATH"))
-        self._check_programs(wanted, use, use.found.list_before_system())
+        self._check_programs(wanted, use)
         stayed = tuple(b"/etc/" + path for path in self._listed[settings].summary.stayed)
         if stayed and not use.is_watched:
             self._display.print_status_once(
@@ -106,7 +105,7 @@ class SystemBundle:
             return None
         return [os.path.relpath(path, real) for path in paths if is_within(path, real)]
 
-    def _check_programs(self, parts: list[Part], use: SystemUse, folders: list[bytes]) -> None:
+    def _check_programs(self, parts: list[Part], use: SystemUse) -> None:
         """If a program of an installation stays, the PATH may lead to another of its name."""
         for part in parts:
             summary = self._listed[part].summary
@@ -114,12 +113,12 @@ class SystemBundle:
                 path = (part.top + b"/" + name).rstrip(b"/")
                 if needed := next((x for x in use.programs if is_within(x, path)), None):
                     raise _explain_staying(needed, path, name, summary)
-                self._name_shadowed(path, folders)
+                self._name_shadowed(path, use)
         for folder in use.found.list_unusable():
-            self._name_shadowed(folder, folders)
+            self._name_shadowed(folder, use)
 
-    def _name_shadowed(self, path: bytes, folders: list[bytes]) -> None:
-        if names := _list_shadowed(path, folders):
+    def _name_shadowed(self, path: bytes, use: SystemUse) -> None:
+        if names := list(map(os.fsdecode, use.found.list_shadowed(path, use.installations))):
             self._display.print_status_once(
                 f"{os.fsdecode(path)} stays here, so the command finds the system's"
                 f" {join_few(names)} instead; " + flag("--dry-run") + " says why"
@@ -194,17 +193,6 @@ def _explain_staying(program: bytes, path: bytes, name: bytes, summary: Summary)
         f"{os.fsdecode(program)} cannot go with your system, since {cause} {os.fsdecode(path)}",
         remedy=f"{remedy}; or use the partner's system, by " + flag("--no-system"),
     )
-
-
-def _list_shadowed(path: bytes, folders: list[bytes]) -> list[str]:
-    """The programs at or below a path that are in these `folders`, and that /usr/bin has too."""
-    names = [os.path.basename(path)] if os.path.dirname(path) in folders else []
-    for folder in folders:
-        if is_within(folder, path):
-            with suppress(OSError):
-                names += sorted(os.listdir(folder))
-    others = (b"/usr/bin/" + name for name in names)
-    return [os.fsdecode(os.path.basename(x)) for x in others if x != path and os.path.exists(x)]
 
 
 def _describe_withheld(summaries: dict[Part, Summary]) -> Text:
