@@ -204,13 +204,17 @@ class Installations:
             kept = dict.fromkeys(filter(None, (_locate(path, targets) for path in paths)))
             if kept:
                 variables[name] = os.fsdecode(b":".join(kept))
-        for library in self.libraries:
+        for library in self.list_going_libraries(parts):
             folders = (_locate(os.fsencode(x), targets) for x in library.folders)
-            if any(_locate(os.fsencode(x), targets) for x in library.own):
-                variables |= library.tool.make_variables([os.fsdecode(x) for x in folders if x])
+            variables |= library.tool.make_variables([os.fsdecode(x) for x in folders if x])
         return variables | {
             x: y for x, y in self._variables.items() if _LOCALE.fullmatch(f"{x}={y}")
         }
+
+    def list_going_libraries(self, parts: Sequence[Part]) -> list[Library]:
+        """Those of which a container with these parts has an own folder."""
+        targets = [target for part in parts for target in part.targets]
+        return [x for x in self.libraries if any(_locate(os.fsencode(y), targets) for y in x.own)]
 
     def list_targets(self, part: Part) -> list[bytes]:
         """All paths of a part in a container, whose home directory has another path than here."""

@@ -23,7 +23,6 @@ _MARK = "econode-folder="
 _NAMES_MAX = 200
 _FOLDERS_MAX = 30
 """Of a project, so many names in so many folders are looked at."""
-_MAVEN_OPTION = re.compile(r"-Dmaven\.repo\.local=(\S+)")
 _PROGRAM = re.compile(r"(?<![\w.=-])(\w{2,}|R(?= +(?:-|<|CMD)))(?![\w./=-])")
 """Matches a word of a command that may be a program. A lone R is more often a folder or a value."""
 _GEM_VERSION = re.compile(r"-\d.*")
@@ -49,6 +48,8 @@ class Tool(NamedTuple):
     extras: tuple[str, ...] = ()
     takes_any_version: bool = False
     is_handwritten: bool = False
+    make_stand_ins: Callable[[], dict[str, bytes]] = dict
+    """The files that a run gets in place of the user's settings, by paths that begin with ~."""
 
 
 class Library(NamedTuple):
@@ -118,21 +119,15 @@ def _find_texs(variables: Variables) -> list[str]:
 
 
 def _find_mavens(variables: Variables) -> list[str]:
-    """Maven needs a plugin and seconds to answer, so this reads what it would. Raises OSError."""
-    from xml.etree import ElementTree
+    from econode.system import maven
 
-    home = os.path.expanduser("~")
-    folder = f"{home}/.m2/repository"
-    try:
-        named = ElementTree.parse(f"{home}/.m2/settings.xml").findtext("{*}localRepository")
-    except FileNotFoundError:
-        named = None
-    except ElementTree.ParseError as error:
-        raise OSError(0, f"~/.m2/settings.xml cannot be read: {error}") from None
-    if named and named.strip():
-        folder = re.sub(r"\$\{(user\.home|env\.HOME)\}", lambda _: home, named.strip())
-    options = " ".join(variables.get(name, "") for name in ("MAVEN_OPTS", "MAVEN_ARGS"))
-    return [[folder, *_MAVEN_OPTION.findall(options)][-1], f"{home}/.m2/wrapper"]
+    return maven.find_folders(variables)
+
+
+def _make_mavens_stand_ins() -> dict[str, bytes]:
+    from econode.system import maven
+
+    return maven.make_stand_ins()
 
 
 def _tell_maven(folders: Sequence[str]) -> Variables:
@@ -178,7 +173,14 @@ _TOOLS = (
         stores=("packages", "juliaup"),
         extras=("artifacts", "compiled", "environments", "registries"),
     ),
-    Tool("Maven", "mvn mvnw", r"pom\.xml", _find_mavens, _tell_maven),
+    Tool(
+        "Maven",
+        "mvn mvnw",
+        r"pom\.xml",
+        _find_mavens,
+        _tell_maven,
+        make_stand_ins=_make_mavens_stand_ins,
+    ),
     Tool(
         "Gradle",
         "gradle gradlew",

@@ -1,14 +1,15 @@
 """Takes along the installed packages of other languages than Python: `econode.project.languages`.
 
 A folder such as node_modules is part of the project's scan. A cache's files go like included ones,
-and so do the wheels for tox and nox.
+and so do the wheels for tox and nox, and the stand-ins for tools' settings.
 """
 
+import hashlib
 import mmap
 import os
 import re
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import closing
 from typing import NamedTuple
 
@@ -22,10 +23,13 @@ from econode.folders.scope import Extra, ExtraKind, Scope, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.container_paths import find_mount_obstacle
 from econode.formats.commands.manifest import list_parents
+from econode.machine.cache_folder import find_cache
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
+from econode.machine.syncing import write_atomic
 from econode.problem import Problem
 from econode.project import languages
 from econode.project.target import Target
+from econode.system.own_packages import Library
 
 _FOLDER = b".dependencies"
 """The folder of the caches' files in the manifest of included files."""
@@ -124,6 +128,21 @@ def _pack_wheels(scope: Scope) -> Environment:
     top = _FOLDER + b"/wheels"
     mounts = ((top, _WHEELS.encode()),)
     return replace(_pack_files(top, files), mounts=mounts, variables=_WHEEL_VARIABLES)
+
+
+def pack_stand_ins(scope: Scope, libraries: Iterable[Library]) -> Iterator[Environment]:
+    """What these tools get in place of their settings, unless those go. Raises OSError."""
+    for library in libraries:
+        for target, content in library.tool.make_stand_ins().items():
+            if is_within(os.fsencode(os.path.expanduser(target)), *scope.list_outside_includes()):
+                continue
+            name = hashlib.sha256(content).hexdigest()[:24]
+            if not (file := find_cache() / "stand-ins" / name).exists():
+                file.parent.mkdir(parents=True, exist_ok=True)
+                write_atomic(file, content)
+            top = _FOLDER + b"/stand-ins"
+            mount = top + b"/" + name.encode(), os.fsencode(target)
+            yield replace(_pack_files(top, {name: str(file.absolute())}), mounts=(mount,))
 
 
 def _pack_files(top: bytes, files: Mapping[str, str]) -> Environment:

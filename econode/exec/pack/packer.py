@@ -216,8 +216,10 @@ class Packer:
             from econode.exec.pack.image import pack_image  # slow to import
 
             yield pack_image(self._options, self._display, self._placer.image, candidate)
-        if candidate.system is not None:
-            yield self._open_system().pack(candidate.system)
+        if (use := candidate.system) is not None:
+            yield self._open_system().pack(use)
+            going = use.found.list_going_libraries(use.installations)
+            yield from dependencies.pack_stand_ins(scope, going)
         elif self._placer.image is None:
             libraries = self._placer.system.libraries
             vet_sellers_system(libraries, candidate, self._consent, self._display)

@@ -3,9 +3,12 @@
 import json
 import os
 import shutil
+from types import SimpleNamespace
+from xml.etree import ElementTree
 
 import pytest
 
+from econode.exec.pack.dependencies import pack_stand_ins
 from econode.system.installations import Installations
 from econode.system.listings import PartCache
 from econode.system.own_packages import find_libraries
@@ -93,6 +96,23 @@ def test_mavens_settings_stay_when_its_repository_is_their_folder(home):
     settings = MAVEN_SETTINGS.format("<localRepository>${user.home}/.m2</localRepository>")
     write(home / ".m2", {"settings.xml": settings, "org/a/1/a-1.pom": "text"})
     assert ".m2/settings.xml" not in list_sent(home, "mvn")
+
+
+def test_maven_gets_only_the_names_of_the_users_mirrors(home):
+    write(home / ".m2", {"repository/org/a": "text", "settings.xml": MAVEN_SETTINGS.format("")})
+    scope = SimpleNamespace(list_outside_includes=list)
+    assert not list(pack_stand_ins(scope, find(home, "mvn")))
+    mirror = "<id>lab</id><mirrorOf>*</mirrorOf><url>https://ann:plain@inner.example</url>"
+    more = f"<mirrors><mirror>{mirror}</mirror></mirrors>"
+    more += "<pluginGroups><pluginGroup>org.lab</pluginGroup></pluginGroups>"
+    write(home / ".m2", {"settings.xml": MAVEN_SETTINGS.format(more)})
+    (part,) = pack_stand_ins(scope, find(home, "mvn"))
+    ((path, target),) = part.mounts
+    assert target == b"~/.m2/settings.xml"
+    texts = ElementTree.parse(part.locations[path]).getroot().itertext()
+    assert list(texts) == ["true", "lab", "*", "https://mirror.invalid/", "org.lab"]
+    scope.list_outside_includes = lambda: [bytes(home / ".m2")]
+    assert not list(pack_stand_ins(scope, find(home, "mvn")))
 
 
 def test_secrets_in_settings_stay(home):
