@@ -30,10 +30,10 @@ from econode.folders.sent_repositories import (
 )
 from econode.folders.staging import Download, Staging
 from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.project.build_state import describes_compiler, find_environments
+from econode.project.build_state import find_environments
 from econode.project.file_kinds import Classifier, FileKind
 from econode.project.file_sets import HIDDEN_STORE_FILES, remove_journal_suffix
-from econode.project.filtering import RESULTS_FOLDER, is_version_control
+from econode.project.filtering import CARGOS_NOTES, RESULTS_FOLDER, is_version_control
 from econode.project.policy import Hold, Origin
 from econode.project.saved_models import name_set
 from econode.project.writing import PARTIAL_PREFIX
@@ -184,7 +184,8 @@ class Delivery:
         """Drop and report the changes that no seller may make."""
         refused = self.report.refused
         changes = {x: y for x, y in changes.items() if not self._baseline.terms.is_dependency(x)}
-        changes = {x: y for x, y in changes.items() if not describes_compiler(y)}
+        # A seller of release 0.7.0 reports those.
+        changes = {x: y for x, y in changes.items() if os.path.basename(x) != CARGOS_NOTES}
         if changes.pop(b".git/index", None):  # even `git status` rewrites it, so it is no loss
             self.report.remarks[b".git/index"] = _GIT_STAYS
         changes = self._drop_environments(self._drop_stand_ins(changes))

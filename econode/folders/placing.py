@@ -19,7 +19,7 @@ from econode.folders.local_tree import LocalTree, fingerprint, is_folder, to_pat
 from econode.formats.commands.manifest import Entry, Kind
 from econode.machine.syncing import sync_path
 from econode.project.file_sets import remove_journal_suffix
-from econode.project.filtering import CACHE_FOLDERS
+from econode.project.filtering import CACHE_NAMES
 from econode.project.writing import move_file
 from econode.text.wording import Text
 
@@ -220,7 +220,7 @@ class Placer:
             if entry.kind is not Kind.FILE or os.path.islink(target):
                 os.unlink(target)
         elif entry.kind is not Kind.FOLDER:
-            if not CACHE_FOLDERS.issuperset(os.listdir(target)):
+            if not CACHE_NAMES.issuperset(os.listdir(target)):
                 is_loss = entry.kind is not Kind.DELETED
                 notes = self._report.refused if is_loss else self._report.remarks
                 notes[entry.path] = "the folder stays, since it has other files here"

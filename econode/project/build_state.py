@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from functools import cache
 from itertools import islice
 
-from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import ENVIRONMENT_NAMES, PYTHON_MARKS
 from econode.text.patterns import compile_later
 
@@ -58,14 +58,6 @@ def find_environments(
 
     roots = {x: next(filter(is_root, (*reversed(list_parents(x)), x)), b"") for x in changed}
     return {path: root for path, root in roots.items() if root}
-
-
-def describes_compiler(entry: Entry) -> bool:
-    """Whether a change writes cargo's notes on its machine's compiler.
-
-    They differ between any two machines, and cargo makes them anew in a moment.
-    """
-    return entry.kind is Kind.FILE and entry.path.endswith(b"/.rustc_info.json")
 
 
 def is_build_state(path: bytes) -> bool:

@@ -8,8 +8,12 @@ from econode.project.file_sets import HIDDEN_STORE_FILES
 from econode.text.patterns import compile_later
 
 RESULTS_FOLDER = "econode-results"
-CACHE_FOLDERS = frozenset({b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache"})
-"""Cache folders, which are neither uploaded to a seller nor downloaded from it."""
+CARGOS_NOTES = b".rustc_info.json"
+"""They describe the compiler, and differ between any two machines. cargo renews them at once."""
+CACHE_NAMES = frozenset(
+    {b"__pycache__", b".pytest_cache", b".mypy_cache", b".ruff_cache", CARGOS_NOTES}
+)
+"""Tools' caches, which are neither uploaded to a seller nor downloaded from it."""
 _KEY_FILE = compile_later(
     r"\.(p12|pfx|p8|ppk|jks|keystore|kdbx|env|tfstate|ovpn)$"
     r"|\.(keytab|keychain(-db)?|kdb|pkcs12|jceks|publishsettings|kubeconfig)$"
@@ -66,7 +70,7 @@ class Omission(Enum):
 
 def judge_name(name: bytes) -> Omission | None:
     """Why a file or folder with this name stays by default; None if it goes."""
-    if name in CACHE_FOLDERS or name == RESULTS_FOLDER.encode() or name.startswith(b".econode"):
+    if name in CACHE_NAMES or name == RESULTS_FOLDER.encode() or name.startswith(b".econode"):
         return Omission.GENERATED
     if name in _VERSION_CONTROL:
         return Omission.VERSION_CONTROL

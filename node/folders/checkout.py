@@ -20,7 +20,7 @@ from econode.folders.chunking import READ_FLAGS, Stamp, make_stamp, write_file
 from econode.formats.commands import manifest
 from econode.formats.commands.manifest import Entry, Kind
 from econode.formats.commands.messages import BATCH_BYTES, Piece
-from econode.project.filtering import CACHE_FOLDERS
+from econode.project.filtering import CACHE_NAMES
 from identity.errors import InvalidSchema
 from node.folders.chunk_store import ChunkStore
 from node.native import folders
@@ -266,7 +266,7 @@ class Checkout:
             self._collected = _Collected(self._collected.deletions, walk.settled, recipe)
         self.skipped = walk.skipped
         left = set(walk.to_remove).difference(walk.entries, mounted)
-        self.unreported = [path for path in left if os.path.basename(path) not in CACHE_FOLDERS]
+        self.unreported = [path for path in left if os.path.basename(path) not in CACHE_NAMES]
         if is_over:
             self._collected = _Collected()
             self._entries = walk.entries
@@ -369,7 +369,7 @@ class _Walk:
         return _lend_rights(folder, name, rights)
 
     def _is_no_result(self, folder: int, name: bytes, path: bytes) -> bool:
-        if path in self._mounted or (name in CACHE_FOLDERS and path not in self._known):
+        if path in self._mounted or (name in CACHE_NAMES and path not in self._known):
             return True
         if self.given is None or path in self.given:
             return False

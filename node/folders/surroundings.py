@@ -19,13 +19,13 @@ from econode.formats.commands.messages import (
     LEFTOVER_NAMES_MAX,
     Leftovers,
 )
-from econode.project.filtering import CACHE_FOLDERS
+from econode.project.filtering import CACHE_NAMES
 from node.containers.spec import Mount
 from node.folders.chunk_store import ChunkStore
 
 _TEMPORARY = {"tmp": "/tmp", "var": "/var/tmp"}
 _SYSTEM_PARENTS = ("/var", "/var/lib", "/var/cache", *_TEMPORARY.values())
-_TOOLS_CACHES = CACHE_FOLDERS | {
+_TOOLS_CACHES = CACHE_NAMES | {
     *(b".cache", b".config", b".conda", b".cupy", b".ipython", b".java", b".jupyter", b".keras"),
     *(b".matplotlib", b".npm", b".nv", b".pytensor", b".python_history", b".triton"),
     *(b".cargo", b".rustup", b"go"),

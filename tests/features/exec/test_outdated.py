@@ -120,13 +120,19 @@ def test_an_outdated_program_is_set_aside_and_undo_brings_it_back(tmp_path, igno
 
 
 @pytest.mark.parametrize("setup", [CARGO, "echo 1 > Cargo.toml"])
-def test_cargos_notes_on_a_partners_compiler_are_no_result(tmp_path, setup):
+@pytest.mark.parametrize("is_reported", [False, True])
+def test_cargos_notes_on_the_compiler_never_travel(tmp_path, monkeypatch, setup, is_reported):
+    if is_reported:
+        monkeypatch.setattr("node.folders.checkout.CACHE_NAMES", frozenset())
     trip = Trip(tmp_path, setup)
     before = read_tree(trip.home).get("target/.rustc_info.json")
     for _ in range(2):
         report = trip.run(put("target/.rustc_info.json", text="theirs"))
         assert not report.held
+        assert "rustc_info" not in trip.screen.read()
     assert read_tree(trip.home).get("target/.rustc_info.json") == before
+    assert trip.run("rm -r target", is_trusted=True).remarks == {}
+    assert not (trip.home / "target").exists()
 
 
 def test_an_undo_restores_the_times_by_which_a_tool_knows_what_is_fresh(tmp_path):
