@@ -23,6 +23,7 @@ ALLOWED = {
     "this system has no time zones": "as Chromium",
     "no network namespaces": "they need root, ip and nft, and a kernel that permits them",
     "only root": "mounting a small disk and making a device need privileges",
+    "this machine has one CPU": "the test is about moving between two",
     "this machine has loopback alone": "the test is about a second network interface",
     "only glibc": "other C libraries have no call that releases memory",
     "no Landlock": "native code runs only on kernels that have it",

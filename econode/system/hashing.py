@@ -19,7 +19,7 @@ from econode.project.environment_secrets import Secrets
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 from econode.system.screening import Screen, find_source, is_sent_anyway
-from econode.system.settings import may_describe_machine
+from econode.system.settings import may_be_private
 from econode.system.walking import Walk
 
 _THREADS_MAX = 4
@@ -108,7 +108,7 @@ class FileIndex:
             while block := file.read(BLOCK_BYTES):
                 keys.append(make_key(block))
             has_secret = self._screen.holds_secret(location, file)
-            has_secret = has_secret or (is_own_setting and may_describe_machine(file))
+            has_secret = has_secret or (is_own_setting and may_be_private(file))
             # Only this file, with this content, was admitted.
             if make_stamp(os.fstat(file.fileno())) == make_stamp(status):
                 return _Indexed(make_stamp(status), b"".join(keys), has_secret)

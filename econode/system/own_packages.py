@@ -9,22 +9,16 @@ import glob
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
-from itertools import islice
 from typing import NamedTuple
 
 from econode.formats.commands.container_paths import BASE_PARTS, is_within
+from econode.system.tool_signs import find_signs, list_names
 
 _ASKING_SECONDS = 30
 _MARK = "econode-folder="
 """Begins each line of a tool's answer, since the user's start-up file may print, too."""
-_NAMES_MAX = 200
-_FOLDERS_MAX = 30
-"""Of a project, so many names in so many folders are looked at."""
-_PROGRAM = re.compile(r"(?<![\w.=-])(\w{2,}|R(?= +(?:-|<|CMD)))(?![\w./=-])")
-"""Matches a word of a command that may be a program. A lone R is more often a folder or a value."""
 _GEM_VERSION = re.compile(r"-\d.*")
 
 Variables = Mapping[str, str]
@@ -82,13 +76,7 @@ class Library(NamedTuple):
         return {_GEM_VERSION.sub("", path) for path in below if "/" not in path}
 
     def _list(self, folder: str) -> list[str]:
-        return [_GEM_VERSION.sub("", x) for x in _list_names(folder, *self.tool.stores[:1])]
-
-
-def _list_names(*path: str) -> list[str]:
-    with suppress(OSError):
-        return [x for x in os.listdir(os.path.join(*path)) if not x.startswith(".")]
-    return []
+        return [_GEM_VERSION.sub("", x) for x in list_names(folder, *self.tool.stores[:1])]
 
 
 def _ask(program: str, *arguments: str, variables: Variables) -> list[str]:
@@ -228,17 +216,17 @@ def find_libraries(
     warn: Callable[[str], None],
 ) -> list[Library]:
     """Those of the tools that a project uses. `variables` must not come from the project."""
-    words = {*map(os.path.basename, argv[:1]), *_PROGRAM.findall(" ".join(argv))}
-    names = set(_list_project_names(working_folder, root))
     search_path = (x for x in variables.get("PATH", "").split(":") if x.startswith("/"))
     outside = (x for x in search_path if not is_within(os.path.realpath(x), root))
     variables = {**variables, "PATH": ":".join(outside) or os.defpath}
+    signs = find_signs(argv, root, working_folder, variables["PATH"])
     libraries = []
     for tool in _TOOLS:
-        is_named = not words.isdisjoint(tool.programs.split())
-        if not (is_named or any(map(re.compile(tool.sign).fullmatch, names))):
+        programs = set(tool.programs.split())
+        is_named, is_called = bool(programs & signs.names), bool(programs & signs.calls)
+        if not (is_named or is_called or any(map(re.compile(tool.sign).fullmatch, signs.files))):
             continue
-        if tool.name == "R" and "renv.lock" in names:  # renv has the project's own library
+        if tool.name == "R" and "renv.lock" in signs.files:  # renv has the project's own library
             continue
         try:
             found = (os.path.normpath(x) for x in tool.find(variables) if x.startswith("/"))
@@ -252,24 +240,12 @@ def find_libraries(
     return libraries
 
 
-def _list_project_names(working_folder: str, root: str) -> Iterator[str]:
-    tops = list(dict.fromkeys((working_folder, root)))
-    folders = list(tops)
-    for folder in folders:
-        with suppress(OSError), os.scandir(folder) as listing:
-            for entry in islice(listing, _NAMES_MAX):
-                yield entry.name
-                is_near = folder in tops and len(folders) < _FOLDERS_MAX
-                if is_near and entry.is_dir(follow_symlinks=False) and entry.name[0] != ".":
-                    folders.append(entry.path)
-
-
 def _is_own(folder: str, tool: Tool, root: str, variables: Variables) -> bool:
     """Whether a real folder has packages that come with neither the system nor the tool."""
     if is_within(folder, root, *(x for x in BASE_PARTS if x != "/var"), "/var/lib"):
         return False
     stores = [os.path.join(folder, x) for x in tool.stores] or [folder]
-    if not (filled := {store: names for store in stores if (names := _list_names(store))}):
+    if not (filled := {store: names for store in stores if (names := list_names(store))}):
         return False
     if _find_conda_prefix(folder):
         return any(not _list_condas(store).issuperset(names) for store, names in filled.items())

@@ -21,7 +21,7 @@ SHELL_SCRIPTS = (b".sh", b".bash", b".zsh", b".csh", b".fish")
 PROGRAM_FOLDERS = (b"/bin", b"/sbin")
 _BYTE_CODE = re.compile(rb"__pycache__/([^/.]+)\.[^/]*$")
 _PAGES = (
-    *(b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3"),
+    *(b".html", b".md", b".markdown", b".rst", b".pod", b".svg", b".map", b".1", b".3", b".7"),
     *(b".pom", b".module"),  # Maven's and Gradle's descriptions of packages
 )
 _LIBRARY = re.compile(

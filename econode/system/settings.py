@@ -53,6 +53,11 @@ _ADDRESS = re.compile(
     """,
     re.VERBOSE,
 )
+_CREDENTIAL = re.compile(
+    rb"(pass(word|wd|phrase)?|pw|secret|token|(api|access|auth|private)_?key)[\"']?[ \t:=>]+\S",
+    re.IGNORECASE,
+)
+"""Services spell their passwords in more ways than a project's search knows."""
 _HOST_NAME_CHARS_MIN = 4
 
 
@@ -89,8 +94,8 @@ def is_absent(part: Part, path: bytes) -> bool:
     return has_private_name or path.endswith(b"-") or bool(_ALWAYS_STAYING.fullmatch(path))
 
 
-def may_describe_machine(file: BinaryIO) -> bool:
-    """Whether a setting names this machine, an address or a person, or cannot be searched."""
+def may_be_private(file: BinaryIO) -> bool:
+    """Whether a setting names a password, this machine or an address, or cannot be searched."""
     file.seek(0)
     content = file.read(SECRET_SEARCH_BYTES + 1)
     if len(content) > SECRET_SEARCH_BYTES or b"\0" in content:
@@ -99,4 +104,4 @@ def may_describe_machine(file: BinaryIO) -> bool:
     name = os.fsencode(socket.gethostname().partition(".")[0])
     is_telling = len(name) >= _HOST_NAME_CHARS_MIN and name != b"localhost"
     has_name = is_telling and re.search(rb"(?<![\w/.-])%b(?![\w/-])" % re.escape(name), text)
-    return bool(has_name or _ADDRESS.search(text))
+    return bool(has_name or _ADDRESS.search(text) or _CREDENTIAL.search(text))

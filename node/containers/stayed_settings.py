@@ -62,7 +62,7 @@ def _explain(paths: list[str]) -> str:
     names = ", ".join(paths[:_NAMED_MAX]) + (" and more" if len(paths) > _NAMED_MAX else "")
     return (
         f"the command has opened {names}, which stayed on your machine, so its result could differ"
-        " from yours. `econode exec --system` sends your settings. One that seems to hold a secret"
-        f" also needs a line such as !{first} in ~/{IGNORE_FILE}. To run without it, put the line"
-        f" {first} into the project's {IGNORE_FILE}"
+        f" from yours. To run without it, put the line {first} into the project's {IGNORE_FILE}. To"
+        " send it, agree to your settings by `econode exec --system`; if you have, it seems to hold"
+        f" a secret, and needs the line !{first} in ~/{IGNORE_FILE}"
     )

@@ -18,9 +18,9 @@ from econode.exec.pack.environment import Environment, SystemFiles, combine, pac
 from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.pack.question import Question
-from econode.exec.pack.staying_packages import vet_sellers_system
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
+from econode.exec.place.staying_packages import vet_sellers_system
 from econode.exec.place.ties import note_size
 from econode.exec.place.vetting import require_room
 from econode.folders.baseline import GitView, list_unfetched, note_abandoned

@@ -9,8 +9,8 @@ from msgspec.structs import replace
 
 from econode.exec.display import Display, Meter
 from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
-from econode.exec.pack.staying_packages import vet_own_system
 from econode.exec.path_names import join_few
+from econode.exec.place.staying_packages import vet_own_system
 from econode.exec.place.system_choice import SystemUse
 from econode.folders.scope import is_within
 from econode.formats.commands.manifest import Entry, Kind

@@ -1,5 +1,6 @@
 """What is listed of the user's own packages and settings, and of what programs load."""
 
+import io
 import json
 import os
 import shutil
@@ -15,6 +16,7 @@ from econode.system.own_packages import find_libraries
 from econode.system.packages import Packages
 from econode.system.parts import Part, PartKind
 from econode.system.reading import ListedPart
+from econode.system.settings import may_be_private
 from tests.features.exec.home_system import TOKEN
 from tests.features.exec.test_system_listing import PASSWORD, SCRIPT, list_names, md5, write
 
@@ -206,3 +208,19 @@ def test_a_program_is_shadowed_only_if_the_path_finds_it_first(home, search_path
     found = Installations(variables, bytes(home / "project"))
     names = found.list_shadowed(bytes(home / "shims"), found.list_parts())
     assert names == [name.encode()] * is_shadowed
+
+
+def test_an_installed_script_uses_its_interpreters_packages_also_from_a_shell_script(home):
+    imitate(home, "ruby", ".gem")
+    write(home, {".gem/gems/doc-2/doc.rb": "", "project/build.sh": "cd a && doc-tool -V\n"})
+    write(home.parent / "tools", {"doc-tool": "#!/usr/bin/env ruby3.1\n"}, 0o755)
+    found = [[x.is_named for x in find(home, word)] for word in ("doc-tool", "build.sh", "other")]
+    assert found == [[True], [False], []]
+
+
+@pytest.mark.parametrize(
+    "line", ["password tiger", "bindpw tiger", "requirepass tiger", '{"api_key": "tiger"}']
+)
+def test_a_setting_that_names_a_password_stays(line):
+    assert may_be_private(io.BytesIO(f"colour red\n{line}\n".encode()))
+    assert not may_be_private(io.BytesIO(f"keystore.type=pkcs12\n# {line}\n".encode()))

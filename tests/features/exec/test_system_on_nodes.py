@@ -202,7 +202,7 @@ def library(user, tmp_path):
 def test_own_packages_go_for_a_project_that_uses_their_tool_and_can_be_written(user, library):
     assert user.exec("--system", "ls", library, code=2)[0] == ""
     errors = user.exec("Rscript", "stats", code=125)[1]
-    assert f"your own packages for R in {library}, stats would stay here" in errors
+    assert f"your own packages for R in {library} would stay here" in errors
     code, text = user.ask(["y"], "Rscript", "stats")
     question, _, output = text.partition("[y/N]")
     assert (code, f"own packages in {library} (" in question, "new" in output) == (0, True, True)
@@ -213,7 +213,7 @@ def test_own_packages_go_for_a_project_that_uses_their_tool_and_can_be_written(u
     assert (out, os.listdir(library)) == ("stats\nnew\n", ["stats"])
     assert len(errors.splitlines()) <= 3
     (library / "stats").chmod(0o700)
-    assert "stats would stay here" in user.exec("Rscript", "stats", code=125)[1]
+    assert "stats of your own packages" in user.exec("Rscript", "stats", code=125)[1]
 
 
 def test_own_packages_are_not_silently_replaced_by_the_sellers(user, library):

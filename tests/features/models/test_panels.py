@@ -7,6 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 import trio
+import trio.testing
 
 from node.features.calls.calls.exchanges import Paid
 from node.features.calls.calls.orders import Receipt
@@ -182,7 +183,7 @@ class Models:
         seconds, *pieces = self.answer(request)
         try:
             for piece in pieces:
-                await trio.sleep(seconds)
+                await trio.sleep(seconds)  # simulated work
                 reason = "length" if piece.endswith("…") else None
                 choice = {"delta": {"content": piece}, "finish_reason": reason}
                 await deliver([json.dumps({"choices": [choice]}).encode()])
@@ -252,7 +253,7 @@ async def grader(tmp_path, nursery):
     node = SimpleNamespace(home=SimpleNamespace(path=tmp_path))
     node.services = {ModelRecords: ModelRecords(node)}
     nursery.start_soon((weights := Weights(node)).run)
-    await trio.sleep(1)
+    await trio.testing.wait_all_tasks_blocked()
     panel = Panel(models=("good", "other"), known_answers="known")
 
     async def grade(models):
@@ -275,7 +276,7 @@ async def test_an_outage_is_no_grade_and_is_asked_again(autojump_clock, grader, 
 
     assert await grader(models := Models(answer)) == [(0, 0), (0, 0)]
     assert trio.current_time() < 70
-    await trio.sleep(5_000)
+    await trio.sleep(5_000)  # simulated work
     assert sum(x["model"] == "other" for x in models.asked) == 5 * 8
     assert await grader(models) == [(10, 10), (0, 0)]
 
@@ -286,5 +287,5 @@ async def test_an_answer_that_our_limit_cut_is_asked_once_more(autojump_clock, g
         return 1, "<think>Hm…" if is_cut else "Hm</think>" + request["messages"][0]["content"]
 
     assert await grader(models := Models(answer)) == [(10, 10), (0, 0)]
-    await trio.sleep(5_000)
+    await trio.sleep(5_000)  # simulated work
     assert len(models.asked) == 40

@@ -56,7 +56,8 @@ _RELEASED_MAX = 512
 _RELEASED_BYTES_MAX = 32 << 20
 _STALL_MESSAGES = {
     None: "cannot be reached; its calls go on there, and their results come when it is back",
-    "pause": "has frozen its calls while its owner needs the machine; that time is free",
+    "pause": "has frozen its calls, as while its owner needs the machine or a command lacks a file;"
+    " that time is free, and a command's log names the cause",
     "credit": "has frozen its calls until this account can pay for more; see `econode status`",
     "ceiling": "has frozen a call that has used its share of the budget",
 }

@@ -9,7 +9,7 @@ from econode.exec.place.candidates import Candidate, make_advice
 from econode.folders.consent import Consent
 from econode.problem import Problem
 from econode.system.own_packages import Library
-from econode.text.wording import flag
+from econode.text.wording import flag, join
 
 
 def vet_sellers_system(
@@ -48,17 +48,11 @@ def vet_own_system(
             if staying is not None:
                 names = library.name_packages(map(os.fsdecode, staying))
                 replaced = [name for name in replaced if name in names]
+            remedy = flag("--system") + " sends them" if staying is None else ""
+            remedy = join("; ", (remedy, flag("--dry-run") + " says why they stay"))
             if replaced:
-                raise Problem(
-                    "invalid-environment",
-                    f"of {subject}, {join_few(replaced)} would stay here, and the command would"
-                    " find another version",
-                    remedy=flag("--system")
-                    + " sends what every user may read, and "
-                    + flag("--dry-run")
-                    + " says what stays",
-                )
+                which = "" if staying is None else f"{join_few(replaced)} of "
+                detail = f"{which}{subject} would stay here, and the command could find others"
+                raise Problem("invalid-environment", detail, remedy=remedy)
             if staying is None:
-                display.print_status_once(
-                    f"{subject} stay here; " + flag("--dry-run") + " says why"
-                )
+                display.print_status_once(f"{subject} stay here; " + remedy)
