@@ -1,4 +1,4 @@
-"""Finds the signs of the tools that a command uses. All of it may come from a stranger's project."""
+"""Finds the signs of the tools that a command uses. They may come from a stranger's project."""
 
 import os
 import re
