@@ -9,7 +9,7 @@ import glob
 import os
 import re
 import shutil
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from functools import partial
 from typing import NamedTuple
 
@@ -63,17 +63,18 @@ class Library(NamedTuple):
         condas = _list_condas(os.path.realpath(folder))
         return sorted({*self.tool.stores, *self.tool.extras, *condas})
 
-    def list_replaceable(self, folder: str) -> list[str]:
-        """The packages in an own folder of which the tool also finds a version elsewhere."""
+    def list_replaceable(self, folder: str, staying: Collection[str] | None) -> list[str]:
+        """What the tool would find elsewhere, of these paths in an own folder, or else of all."""
+        others = [other for other in self.folders if other != folder]
         if not self.tool.takes_any_version:
             return []
-        others = {x for other in self.folders if other != folder for x in self._list(other)}
-        return sorted(others.intersection(self._list(folder)))
-
-    def name_packages(self, paths: Iterable[str]) -> set[str]:
-        """The packages whose own folders or files are among these paths within a folder."""
-        below = (os.path.relpath(path, *self.tool.stores[:1] or ["."]) for path in paths)
-        return {_GEM_VERSION.sub("", path) for path in below if "/" not in path}
+        if self.tool.is_handwritten and staying is not None:  # it looks for each file anew
+            return sorted(x for x in staying if any(os.path.exists(f"{y}/{x}") for y in others))
+        names = set(self._list(folder)).intersection(x for y in others for x in self._list(y))
+        if staying is not None:
+            below = (os.path.relpath(path, *self.tool.stores[:1] or ["."]) for path in staying)
+            names &= {_GEM_VERSION.sub("", path) for path in below if "/" not in path}
+        return sorted(names)
 
     def _list(self, folder: str) -> list[str]:
         return [_GEM_VERSION.sub("", x) for x in list_names(folder, *self.tool.stores[:1])]
@@ -226,7 +227,7 @@ def find_libraries(
         is_named, is_called = bool(programs & signs.names), bool(programs & signs.calls)
         if not (is_named or is_called or any(map(re.compile(tool.sign).fullmatch, signs.files))):
             continue
-        if tool.name == "R" and "renv.lock" in signs.files:  # renv has the project's own library
+        if tool.name == "R" and any(map(_has_renv, (working_folder, root))):
             continue
         try:
             found = (os.path.normpath(x) for x in tool.find(variables) if x.startswith("/"))
@@ -238,6 +239,11 @@ def find_libraries(
         if own:
             libraries.append(Library(tool, folders, own, is_named))
     return libraries
+
+
+def _has_renv(folder: str) -> bool:
+    """Whether a project has an R library of its own, which hides the user's."""
+    return all(os.path.isfile(f"{folder}/{name}") for name in ("renv.lock", "renv/activate.R"))
 
 
 def _is_own(folder: str, tool: Tool, root: str, variables: Variables) -> bool:

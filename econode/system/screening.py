@@ -40,6 +40,8 @@ _ELF = b"\x7fELF"
 _OBJECT_ARCHIVE = b"!<arch>\n"
 """Its symbols resemble tokens by chance, as those of Rust's `core` do."""
 _JAVA_CODE = (b".jar", b".jmod", b".class")
+_URL_PASSWORD = re.compile(rb"://[\w.%+-]{1,64}\\?:(?!pass(word)?@)[^/@\s\0$]{3,128}@\w")
+"""Maven and Gradle note the addresses from which they have fetched, in any format."""
 _PEM_LABEL = re.compile(rb"-----BEGIN ([A-Z\d ]+)-----")
 
 
@@ -94,6 +96,8 @@ class Screen:
             is_published = is_published or self._packages.owns(folder)
         is_code = has_source_suffix(os.fsdecode(name)) and not name.endswith(SHELL_SCRIPTS)
         if head and _has_private_name(name, head, is_published, is_code):
+            return True
+        if self._is_library and not is_code and _URL_PASSWORD.search(head):
             return True
         is_spared = name.endswith(_PAGES) or b"\0" in head
         is_spared = is_spared or (is_code and not folder.endswith(PROGRAM_FOLDERS))

@@ -20,6 +20,7 @@ _ALWAYS_STAYING = re.compile(
         passwd | shadow | g(roup|shadow) | sub[ug]id | sudo.* | doas\.conf | shells | skel
       | login\..* | pam\..* | security | securetty | polkit-1 | sssd | aliases.* | at\..*
       | cron.* | anacrontab | selinux | apparmor.* | audit | (add|del)user\.conf | userdb
+      | netgroup | [gl]\w*dm3? | .+/(ht)?passwd | .+/userlist.*
         # credentials
       | ssh | krb5.* | ldap | openldap | nslcd\.conf | letsencrypt | credstore.* | ssl/private
       | pki/(tls/private|entitlement|consumer) | dropbear | davfs2 | samba | environment.*
@@ -37,6 +38,7 @@ _ALWAYS_STAYING = re.compile(
       | avahi | wireguard | openvpn | ipsec.* | swanctl | wpa_supplicant.* | ppp | tor | iproute2
       | ip6?tables | nftables.* | ufw | firewalld | fail2ban | chrony.* | ntp.* | mailname
       | postfix | exim4 | msmtprc | ssmtp | nginx | apache2 | httpd | caddy | haproxy | squid
+      | slurm.* | snmp | vpnc | cntlm\.conf | proxychains.*
       | apt | dpkg | yum.* | dnf | zypp | pacman.* | pip\.conf | npmrc | conda | uv | wgetrc
     )(/.*)?
     | .*\.(key|pem|crt|p12|pfx|jks|keytab|gpg|pub|old|bak|orig|lock|rpm\w+|pac\w+|(dpkg|ucf)-\w+)
@@ -54,7 +56,8 @@ _ADDRESS = re.compile(
     re.VERBOSE,
 )
 _CREDENTIAL = re.compile(
-    rb"(pass(word|wd|phrase)?|pw|secret|token|(api|access|auth|private)_?key)[\"']?[ \t:=>]+\S",
+    rb"(pass(word|wd|phrase)?|pw|secret|token|community|(api|access|auth|private)_?key)"
+    rb"[\"']?[ \t:=>]+\S",
     re.IGNORECASE,
 )
 """Services spell their passwords in more ways than a project's search knows."""

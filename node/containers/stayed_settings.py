@@ -19,6 +19,10 @@ _POLL_SECONDS = 0.2
 _NAMED_MAX = 3
 
 
+class SettingOpened(RunFailed):
+    """The buyer's own choice has ended the run, so no other machine would do better."""
+
+
 class StayedSettings:
     """The placeholders in the new `folder`, each named by its position in `paths`.
 
@@ -49,7 +53,7 @@ class StayedSettings:
         except Overflow:
             opened = list(self._paths)
         if opened:
-            raise RunFailed("crashed", _explain([path[:200] for path in opened]))
+            raise SettingOpened("crashed", _explain([path[:200] for path in opened]))
 
     async def watch(self) -> None:
         while True:

@@ -44,10 +44,8 @@ def vet_own_system(
             if staying is not None and not staying:
                 continue
             subject = f"your own packages for {library.tool.name} in {folder}"
-            replaced = library.list_replaceable(folder)
-            if staying is not None:
-                names = library.name_packages(map(os.fsdecode, staying))
-                replaced = [name for name in replaced if name in names]
+            paths = None if staying is None else list(map(os.fsdecode, staying))
+            replaced = library.list_replaceable(folder, paths)
             remedy = flag("--system") + " sends them" if staying is None else ""
             remedy = join("; ", (remedy, flag("--dry-run") + " says why they stay"))
             if replaced:

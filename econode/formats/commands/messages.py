@@ -216,7 +216,7 @@ class Outcome(msgspec.Struct, frozen=True):
     usage: Usage | None = None
     """Only the output of a single command's call has it."""
     has_met_limit: bool = False
-    """Whether the `failure` is a limit of time or memory that the order gave."""
+    """Whether the `failure` is a limit that the order gave: time, memory, or a stayed setting."""
     has_begun: bool = True
     run_ms: _Count = 0
     memory_bytes: _Count = 0

@@ -224,3 +224,21 @@ def test_an_installed_script_uses_its_interpreters_packages_also_from_a_shell_sc
 def test_a_setting_that_names_a_password_stays(line):
     assert may_be_private(io.BytesIO(f"colour red\n{line}\n".encode()))
     assert not may_be_private(io.BytesIO(f"keystore.type=pkcs12\n# {line}\n".encode()))
+
+
+def test_a_module_that_stays_counts_as_replaceable_and_a_stray_lock_hides_no_library(home):
+    imitate(home, "perl", "perl5", "../usr")
+    imitate(home, "Rscript", "R")
+    write(home, dict.fromkeys(("perl5/HTTP/Tiny.pm", "../usr/HTTP/Tiny.pm", "R/sn/a"), ""))
+    staying = ["HTTP/Tiny.pm", "HTTP/Mine.pm"]
+    assert find(home, "perl")[0].list_replaceable(str(home / "perl5"), staying) == staying[:1]
+    write(home, {"project/renv.lock": ""})
+    assert find(home, "Rscript")
+    write(home, {"project/renv/activate.R": ""})
+    assert not find(home, "Rscript")
+
+
+def test_an_address_with_a_password_in_mavens_records_stays(home):
+    notes = {"a.lastUpdated": r"https\://ann\:Tr0ub4dor@repo/", "b.pom": "ftp://ann:Tr0ub4dor@repo"}
+    write(home / ".m2/repository", notes | {"c.pom": "scm:git:ssh://git@host:ann/c"})
+    assert list_sent(home, "mvn") == {".m2/repository/c.pom"}

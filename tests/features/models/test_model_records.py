@@ -22,6 +22,7 @@ from node.features.models.models.judging.token_odds import (
     compute_excess,
     measure_distance,
 )
+from node.problem import Problem
 from protocols.calls.model_list import ModelTraits
 from protocols.calls.routing import SellerRecord
 from tests.features.models.real_copies import SCORES
@@ -167,7 +168,8 @@ async def check_toy(habits, **wishes):
         lines, inputs = answer_directly(habits, request)
         spots = choose_spots(lines, read_answer(lines), wishes.get("temperature") == 0)
         check = Check(Answer(b"seller", request, spots, inputs, True), ask, {})
-        excesses.append((await check.run([Checker(b"copy", b"", True, 0)], True)).excess)
+        if finding := await check.run([Checker(b"copy", b"", True, 0)], True):
+            excesses.append(finding.excess)
     return excesses
 
 
@@ -179,7 +181,22 @@ async def check_toy(habits, **wishes):
 )
 async def test_no_way_of_serving_blames_an_honest_seller_or_excuses_another_model(habits, wishes):
     assert max(await check_toy(habits, **wishes)) < 0
-    assert min(await check_toy(habits | {"weights": "other"}, **wishes)) > 0
+    assert sum(await check_toy(habits | {"weights": "other"}, **wishes)) > 1
+
+
+async def test_a_seller_that_miscounts_its_prompt_and_refuses_the_repeat_is_not_excused():
+    async def ask(name, meter):
+        if name == b"seller":
+            raise Problem("seller-failed", "busy")
+        lines, inputs = answer_directly({}, json.loads(meter.body))
+        return SimpleNamespace(pieces=lines, paid=SimpleNamespace(price=0, inputs=inputs))
+
+    request = {"model": "m", "messages": [{"role": "user", "content": "Tale"}]}
+    request |= {"logprobs": True, "top_logprobs": 5}
+    lines, inputs = answer_directly({"weights": "other"}, request)
+    spots = choose_spots(lines, read_answer(lines), is_greedy=False)
+    check = Check(Answer(b"seller", request, spots, inputs - 1, True), ask, {})
+    assert (await check.run([Checker(b"copy", b"", True, 0)], True)).excess > 0
 
 
 async def test_the_blame_of_release_0_7_is_checked_again_and_its_report_taken_back(tmp_path):

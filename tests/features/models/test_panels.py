@@ -41,6 +41,8 @@ def _without_threads(monkeypatch):
     [
         "<think>Hm</think>\n\n42",
         "Six sevens.\n</think>\n42",
+        "<think>a</think><think>I end with </think> later</think>42",
+        "<|start|>assistant<|channel|>analysis<|message|>Hm<|channel|>final<|message|>42",
         "[THINK]Hm[/THINK]42",
         "◁think▷Hm◁/think▷42",
         "<seed:think>Hm</seed:think>42",
@@ -57,6 +59,7 @@ def test_thoughts_are_dropped_however_they_are_marked(text):
 def test_an_answer_about_such_marks_stays_and_unended_thoughts_are_no_answer():
     for text in (
         "It ends with `</think>`.",
+        "It ends with </think>.",
         "Write <think>a</think> first",
         "Here is my response: a",
     ):
@@ -141,6 +144,7 @@ QUESTIONS = [
     Question("Is 7 prime?", "yes"),
     Question("In which country is Lyon?", "France"),
     Question("And Italy's capital?", "Rome"),
+    Question("What is 10 - 5?", 5),
 ]
 
 
@@ -148,8 +152,13 @@ QUESTIONS = [
     ("index", "right", "wrong"),
     [
         (0, ["6 * 7 = 42.", "It is **42.0**"], ["420", "-42", "4.2", "41 or 42", "42, no, 43"]),
-        (1, ["The capital of France is Paris."], ["Not Paris.", "Paris or Lyon", "Paris, Rome"]),
+        (
+            1,
+            ["The capital of France is Paris."],
+            ["Not Paris.", "Paris or Lyon", "Paris, Rome", "Paris, Nice, Metz"],
+        ),
         (2, ["Lima lies in Peru."], ["Lima and Riga", "Oslo, Lima or Riga", "Limassol"]),
+        (6, ["10 - 5 = 5"], ["10 - 5 = 10"]),
         (3, ["Yes, 7 is prime."], ["Yes and no.", "My eyes say 7"]),
     ],
 )
@@ -279,6 +288,11 @@ async def test_an_outage_is_no_grade_and_is_asked_again(autojump_clock, grader, 
     await trio.sleep(5_000)  # simulated work
     assert sum(x["model"] == "other" for x in models.asked) == 5 * 8
     assert await grader(models) == [(10, 10), (0, 0)]
+
+
+async def test_a_member_that_trickles_does_not_hold_up_the_grading(autojump_clock, grader):
+    assert await grader(Models(lambda _: (25, *"x" * 999))) == [(0, 0), (0, 0)]
+    assert trio.current_time() < 250
 
 
 async def test_an_answer_that_our_limit_cut_is_asked_once_more(autojump_clock, grader):

@@ -16,6 +16,7 @@ _WRAPPING = re.compile(
     r"|(?:</answer>|</response>|<\|end_of_solution\|>|<\|END_RESPONSE\|>|<\|(?:return|end)\|>"
     r"|\[END FINAL RESPONSE\])\Z"
 )
+_STOPS = (".", ",", " ", "!", "?")
 _QUOTES = ("`", '"', "'")
 
 
@@ -25,12 +26,14 @@ def drop_thoughts(text: str) -> str:
     Many templates open the thoughts in the prompt, so a closing mark alone counts too. Marks that
     an answer quotes, or opens in its middle, are part of it.
     """
-    is_opened = bool(_OPENING.match(text.lstrip()))
-    marks = (x for x in _CLOSING.finditer(text) if not _is_quoted(text, x))
-    if (closing := next(marks, None)) is None:
+    is_opened = bool(_OPENING.match(text.lstrip().removeprefix("<|start|>assistant")))
+    marks = [x for x in _CLOSING.finditer(text) if not _is_quoted(text, x)]
+    if not marks:
         return "" if is_opened else text
-    is_tag = not closing[0].endswith(":")
-    if not is_opened and (not is_tag or _OPENING.search(text, 0, closing.start())):
+    closing = marks[-1]  # thoughts may come in several blocks, and may mention the mark
+    is_tag = not marks[0][0].endswith(":")
+    is_mentioned = text[: closing.start()].endswith(" ") and text.startswith(_STOPS, closing.end())
+    if not is_opened and (is_mentioned or not is_tag or _OPENING.search(text, 0, marks[0].start())):
         return text
     return _WRAPPING.sub("", text[closing.end() :].strip()).strip()
 

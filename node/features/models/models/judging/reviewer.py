@@ -144,6 +144,7 @@ class Reviewer:
             record.note_compared(steering.stays, is_broken=True)
 
     async def run(self) -> None:
+        await self._records.leave()  # or a crash would have reports taken back twice
         while self._records.to_clear:
             self._node.services[Ratings].take_back_wrong(self._records.to_clear.pop())
         async with trio.open_nursery() as nursery:
@@ -214,7 +215,7 @@ class Reviewer:
         self._save_up(review, 0 if is_watched else -check.spent)
         if finding is not None:
             self._note_finding(review, finding)
-        elif not (check.is_comparable or answer.spots):
+        elif not check.is_comparable:
             self._records.open(review.model, seller).note_uncheckable()
 
     def _can_pay(self, review: _Review, cost: int, is_watched: bool) -> bool:

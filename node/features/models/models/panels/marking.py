@@ -30,10 +30,14 @@ def is_right(reply: str, question: Question, all_questions: Sequence[Question]) 
         value = _read_number(known)
         given = [x for x in _NUMBER.finditer(said) if _read_number(x[0]) == value]
         allowed = {value, *map(_read_number, _NUMBER.findall(asked))}
-        has_other = not allowed.issuperset(map(_read_number, _NUMBER.findall(said)))
+        numbers = list(map(_read_number, _NUMBER.findall(said)))
+        # If the question has the answer, its echo must not count: `10 - 5 = 10`.
+        is_echo = value in map(_read_number, _NUMBER.findall(asked)) and numbers[-1:] != [value]
+        has_other = is_echo or not allowed.issuperset(numbers)
         others = set[str]()
     else:
-        given, has_other = _find(known, said), False
+        items = _CHOICES.split(said)
+        given, has_other = _find(known, said), len(items) > 2 and " " not in "".join(items)
         others = {normalize(str(each.answer)) for each in all_questions} | {
             _OPPOSITES.get(known, "")
         }

@@ -25,7 +25,7 @@ AskModel = Callable[[bytes, Deliver, Withdrawal], Awaitable[Receipt]]
 CALLS_AT_ONCE = 8
 LATE_SECONDS = 10.0
 _SILENT_SECONDS = 30.0
-_LONGEST_SECONDS = 900.0
+LONGEST_SECONDS = 900.0
 """The others wait no longer for a member, even if it keeps writing."""
 _SLOWNESS = 3
 """A member may need so many times as long as the others did."""
@@ -87,10 +87,13 @@ class Call:
 class Members:
     """`requirements` are those that the request has after the panel's name.
 
-    Until some member has answered, all may be silent for `silence_s`.
+    Until some member has answered, all may be silent for `silence_s`. None gets over `longest_s`.
     """
 
-    def __init__(self, ask: AskModel, requirements: str, silence_s: float) -> None:
+    def __init__(
+        self, ask: AskModel, requirements: str, silence_s: float, longest_s: float = math.inf
+    ) -> None:
+        self._longest_s = longest_s
         self._ask = ask
         self._requirements = requirements
         self._silence_s = silence_s
@@ -99,12 +102,12 @@ class Members:
         self._answered_at = math.inf
         self._slowest_start_s = self._slowest_answer_s = 0.0
 
-    def make_graded(self, silence_s: float) -> Members:
+    def make_graded(self, silence_s: float, longest_s: float) -> Members:
         """The same members, with a list of replies of their own, and no more patience than this.
 
         Grades serve all requests, so this one's requirements must not choose the copies.
         """
-        return Members(self._ask, "", min(silence_s, self._silence_s))
+        return Members(self._ask, "", min(silence_s, self._silence_s), longest_s)
 
     def find_late_at(self, call: Call) -> float:
         """The time from which another member should be asked beside this one."""
@@ -116,10 +119,11 @@ class Members:
     def _find_deadline(self, call: Call) -> float:
         """Members may share a server, so one's silence counts only while no other writes."""
         since = max(call.began_at, self._heard_at)
+        latest = call.began_at + self._longest_s
         if self._answered_at == math.inf:
-            return since + self._silence_s
+            return min(since + self._silence_s, latest)
         silent_at = since + max(_SILENT_SECONDS, _SLOWNESS * self._slowest_start_s)
-        return min(silent_at, max(call.began_at, self._answered_at) + _LONGEST_SECONDS)
+        return min(silent_at, latest, max(call.began_at, self._answered_at) + LONGEST_SECONDS)
 
     async def ask(self, model: str, role: str, request: Json, call: Call | None = None) -> Reply:
         call = call or Call()

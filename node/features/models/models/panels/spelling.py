@@ -7,7 +7,6 @@ from contextlib import suppress
 import msgspec
 
 _FENCE = re.compile(r"\A```\w*\n(.*)\n```\Z", re.DOTALL)
-_OTHER_THAN_ASCII = re.compile(r"[^\x00-\x7f]")
 _MEANINGFUL_FORMS = ("<super>", "<sub>", "<fraction>", "<font>")
 """A raised digit is no plain one, and neither is a letter in a font of mathematics."""
 _SIGNS = str.maketrans(
@@ -21,24 +20,30 @@ _FINAL_STOP = re.compile(r"(?<=[^.])\.{1,3}\Z|(?<=[^\d!])!{1,3}\Z")
 _FACTORIAL = re.compile(r"(?<![^\W\d_])[a-z]!\Z|\)!\Z")
 _AROUND = ('"', "'", "`", "***", "**", "*")
 _LAYERS_MAX = 8
+_CHARS_MAX = 50_000
+"""A longer answer is compared as it is, since this runs in the node's event loop."""
 
 
 def normalize(text: str) -> str:
     """Capitals, spaces, Unicode's forms, JSON's layout and what only surrounds it do not count."""
-    text = unicodedata.normalize("NFC", _OTHER_THAN_ASCII.sub(_simplify, text))
+    if len(text) > _CHARS_MAX:
+        return text.strip()
+    text = unicodedata.normalize("NFC", text.translate({ord(x): _simplify(x) for x in set(text)}))
     text = _FENCE.sub(r"\1", text.strip())
     if text.startswith(("{", "[")):
         with suppress(ValueError, RecursionError):
             return msgspec.json.encode(msgspec.json.decode(text), order="sorted").decode()
     text = " ".join(text.translate(_SIGNS).split())
     for _ in range(_LAYERS_MAX):
-        text = _unwrap(text if _FACTORIAL.search(text[-3:]) else _FINAL_STOP.sub("", text).strip())
+        if not _FACTORIAL.search(text[-3:]):
+            text = (text[:-4] + _FINAL_STOP.sub("", text[-4:])).strip()
+        text = _unwrap(text)
     return text.casefold()
 
 
-def _simplify(found: re.Match[str]) -> str:
-    is_meaningful = unicodedata.decomposition(found[0]).startswith(_MEANINGFUL_FORMS)
-    return found[0] if is_meaningful else unicodedata.normalize("NFKC", found[0])
+def _simplify(char: str) -> str:
+    is_meaningful = unicodedata.decomposition(char).startswith(_MEANINGFUL_FORMS)
+    return char if is_meaningful else unicodedata.normalize("NFKC", char)
 
 
 def _unwrap(text: str) -> str:

@@ -14,7 +14,12 @@ from node.features.models.models.judging.record_book import GRADES_MAX, ModelRec
 from node.features.models.models.nesting import Json
 from node.features.models.models.panels.ballot import compute_weight
 from node.features.models.models.panels.marking import is_right
-from node.features.models.models.panels.members import CALLS_AT_ONCE, Members, Reply
+from node.features.models.models.panels.members import (
+    CALLS_AT_ONCE,
+    LONGEST_SECONDS,
+    Members,
+    Reply,
+)
 from node.features.models.models.panels.questions import Question, read_questions
 from node.features.models.models.schemas import MemberGrade
 from node.home.config_calls import Panel
@@ -28,6 +33,8 @@ _REST_SECONDS = 600
 """After the retries, only a request that comes so much later begins further ones."""
 _FIRST_WAIT_SECONDS = 30
 """A request waits no longer for its members' grades while none of them answers."""
+_FIRST_EXAM_SECONDS = 120
+"""Nor does it wait much longer for one member's grade. The rest is asked in the background."""
 _RIGHT, _WRONG, _OPEN, _VOID = "+-?0"
 """A question is void if its answer was paid for, but was empty or never ended."""
 
@@ -62,11 +69,11 @@ class Weights:
         """Raises Problem if the file cannot be read."""
         if not (exams := await self._list_exams(panel)):
             return [1.0] * len(panel.models)
-        graded = members.make_graded(_FIRST_WAIT_SECONDS)
+        graded = members.make_graded(_FIRST_WAIT_SECONDS, _FIRST_EXAM_SECONDS)
         async with self._grading[panel.known_answers]:
             for exam in exams:
                 if exam.digest not in self._records.grades:
-                    await self._ask_open(exam, graded)
+                    await self._ask_open(exam, graded, trio.current_time() + _FIRST_EXAM_SECONDS)
                 self._retry_later(exam, members)
         members.replies += graded.replies
         return [self._describe(exam).weight for exam in exams]
@@ -100,12 +107,12 @@ class Weights:
         rest_s = _REST_SECONDS
         for seconds in _RETRY_SECONDS:
             await trio.sleep(seconds)
-            if not await self._ask_open(exam, members.make_graded(math.inf)):
+            if not await self._ask_open(exam, members.make_graded(math.inf, LONGEST_SECONDS)):
                 rest_s = 0  # the next request may have another token
                 break
         put_newest(self._resting_until, exam.digest, trio.current_time() + rest_s, GRADES_MAX)
 
-    async def _ask_open(self, exam: _Exam, members: Members) -> bool:
+    async def _ask_open(self, exam: _Exam, members: Members, until: float = math.inf) -> bool:
         """Ask the open questions, while the model answers. False if the token cannot pay."""
         marks = list(self._get_marks(exam))
         waiting = [index for index, mark in enumerate(marks) if mark == _OPEN]
@@ -116,7 +123,7 @@ class Weights:
             self._records.note_grade(exam.digest, "".join(marks))
             if any(map(_is_unaffordable, replies.values())):
                 return False
-            if all(marks[index] == _OPEN for index in replies):
+            if all(marks[index] == _OPEN for index in replies) or trio.current_time() > until:
                 break
         return True
 

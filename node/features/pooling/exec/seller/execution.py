@@ -31,6 +31,7 @@ from node.containers.container import Container, open_container
 from node.containers.host_programs import find_setsid
 from node.containers.image_homes import move_home
 from node.containers.spec import Grants, Mount, Spec
+from node.containers.stayed_settings import SettingOpened
 from node.environments.building import Builder, PreparedEnvironment
 from node.environments.processor import digest_features
 from node.features.joining.router.outside import OutsideWatch
@@ -152,6 +153,8 @@ class CommandRunner:
             return await self._prepare_and_run(sale, attempt, order)
         except InvalidBytes as error:
             return _make_failure(str(getattr(error, "detail", error)))
+        except SettingOpened as opened:
+            return msgspec.structs.replace(_make_failure(opened.detail), has_met_limit=True)
         except RunFailed as failed:
             # The memory that one input needs says nothing about the next.
             is_memory = failed.reason == "memory"
