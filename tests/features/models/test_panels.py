@@ -145,13 +145,19 @@ QUESTIONS = [
     Question("In which country is Lyon?", "France"),
     Question("And Italy's capital?", "Rome"),
     Question("What is 10 - 5?", 5),
+    Question("Is 9 prime?", "no"),
+    Question("中国的首都", "北京"),
 ]
 
 
 @pytest.mark.parametrize(
     ("index", "right", "wrong"),
     [
-        (0, ["6 * 7 = 42.", "It is **42.0**"], ["420", "-42", "4.2", "41 or 42", "42, no, 43"]),
+        (
+            0,
+            ["6 * 7 = 42.", "It is **42.0**"],
+            ["420", "-42", "4.2", "41 or 42", "42, no, 43", "It is not quite 42"],
+        ),
         (
             1,
             ["The capital of France is Paris."],
@@ -159,6 +165,8 @@ QUESTIONS = [
         ),
         (2, ["Lima lies in Peru."], ["Lima and Riga", "Oslo, Lima or Riga", "Limassol"]),
         (6, ["10 - 5 = 5"], ["10 - 5 = 10"]),
+        (7, ["No, it is not."], ["I have no idea."]),
+        (8, ["中国的首都是北京。"], ["上海"]),
         (3, ["Yes, 7 is prime."], ["Yes and no.", "My eyes say 7"]),
     ],
 )
@@ -235,7 +243,8 @@ async def test_no_thought_reaches_the_judge(autojump_clock):
     [
         ("vote", [STUCK, (1, "42"), (1, "42")], 13, {"0": True}),
         ("vote", [(5, *"slow" * 99), (1, "42"), (1, "42")], 15, {"0": True}),
-        ("vote", [STUCK, STUCK, (1, "42")], 42, {"0": False, "1": False}),
+        ("vote", [STUCK, STUCK, (1, "42")], 132, {"0": False, "1": False}),
+        ("vote", [(45, "42"), (45, "42"), (1, "41")], 46, {}),
         ("judge", [STUCK, (1, "42"), (1, "42"), STUCK], 63, {"0": False, "3": False}),
         ("second-round", [(1, "42"), STUCK, (1, "41")], 33, {"1": False}),
     ],

@@ -40,6 +40,12 @@ async def test_a_server_that_cannot_stream_may_answer_whole(separator):
     assert (answer["choices"][0]["message"]["content"], work.units) == ("hello there", (1, 2))
 
 
+async def test_its_whole_answer_is_one_event_for_a_buyer_that_streams():
+    server = Upstream(make_whole("hello there", {"prompt_tokens": 1, "completion_tokens": 2}))
+    (event,), work = await server.ask(make_meter(stream=True))
+    assert (event["choices"][0]["delta"]["content"], work.units) == ("hello there", (1, 2))
+
+
 async def test_a_request_of_any_depth_is_answered_or_rejected():
     ends, limit = set(), sys.getrecursionlimit()
     for depth in (1, *range(limit - 150, limit), 200_000):

@@ -204,6 +204,8 @@ class Buyer:
                 if order.is_rated:
                     self._note_delivery(exchange, end)
                 return Receipt(record.seller, end, exchange.pieces)
+            if exchange.paid and not isinstance(end, Paid):
+                order.on_part_paid(exchange.paid)
             if exchange.problem is not None:
                 raise exchange.problem
             has_delivered = deliver is not None and exchange.first_at is not None

@@ -49,6 +49,8 @@ class Order:
     """The only seller that may get the call. If it fails, the call fails."""
     on_paid: Callable[[Paid], None] = lambda _: None
     """Receives the bill, even for a cancelled call."""
+    on_part_paid: Callable[[int], None] = lambda _: None
+    """Receives the millionths of a credit that were paid for an answer which then broke off."""
     is_withdrawn: Callable[[], bool] = lambda: False
     """Whether a caller that leaves has not given up on the seller, but needs no answer any more."""
     message: bytes | None = None

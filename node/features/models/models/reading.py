@@ -8,6 +8,7 @@ wants a whole answer but the server was asked for a stream, `Joiner` puts the ev
 
 import base64
 import struct
+from contextlib import suppress
 from collections.abc import Mapping
 from typing import Any
 
@@ -118,7 +119,10 @@ class Reader:
                     reading.cancel()
         if self._failure is not None:
             return
-        if self._is_whole(buffer):
+        if self._is_whole(buffer) and self._joiner is None:
+            await self._handle_events([bytearray(b"data:" + _make_event(bytes(buffer)))])
+            self._usage.set_output_estimate(self._meter.outputs_seen // BYTES_PER_TOKEN)
+        elif self._is_whole(buffer):
             self._is_stream = False
             await self.forward_whole(bytes(buffer))
             return
@@ -129,8 +133,9 @@ class Reader:
             await self._work.emit(msgspec.json.encode(self._joiner.finish()) + b"\n")
 
     def _is_whole(self, unread: bytearray) -> bool:
-        """Whether a server that cannot stream has ignored this node's own request for a stream."""
-        is_first = self._joiner is not None and not self._last_fields
+        """Whether a server that cannot stream has ignored the request for a stream."""
+        can_convert = self._joiner is not None or self._meter.path == "chat/completions"
+        is_first = can_convert and not self._last_fields
         return is_first and unread[:64].lstrip().startswith(b"{")
 
     async def _handle_events(self, lines: list[bytearray]) -> None:
@@ -201,6 +206,19 @@ class Reader:
             return b""
         self._last_fields = fields = {**fields, "model": self._name}
         return msgspec.json.encode(fields).translate(None, b"\r\n") + b"\n"
+
+
+def _make_event(answer: bytes) -> bytes:
+    """A whole answer to a chat as a stream's only event. Anything else stays, and fails later."""
+    with suppress(ValueError, RecursionError, LookupError, TypeError, AttributeError):
+        fields = decode_object(answer)
+        for choice in fields["choices"]:
+            choice["delta"] = choice.pop("message")
+            choice["finish_reason"] = choice.get("finish_reason") or "stop"
+            for index, call in enumerate(choice["delta"].get("tool_calls") or ()):
+                call["index"] = index
+        return msgspec.json.encode(fields | {"object": "chat.completion.chunk"})
+    return answer
 
 
 async def read_body(response: httpx.Response, size_max: int) -> bytes:

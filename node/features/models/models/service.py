@@ -410,10 +410,9 @@ class ModelService:
         if watch is not None:
             withdrawal = watch.withdrawal
             withdrawal.is_bought = True
-            order.on_paid, order.is_withdrawn = (
-                withdrawal.note_bill,
-                lambda: withdrawal.is_withdrawn,
-            )
+            order.on_paid = withdrawal.note_bill
+            order.on_part_paid = lambda price: withdrawal.note_bill(Paid(price, 0, 0))
+            order.is_withdrawn = lambda: withdrawal.is_withdrawn
         try:
             with choice.join_queue(self._queue):
                 return await self._buyer.call(order, deliver)

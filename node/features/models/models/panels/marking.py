@@ -1,19 +1,23 @@
 """Decides whether a member's reply gives a question's known answer. It does no I/O."""
 
 import re
+import unicodedata
 from collections.abc import Sequence
 from decimal import Decimal
 
 from node.features.models.models.panels.questions import Question
 from node.features.models.models.panels.spelling import normalize
 
-_NUMBER = re.compile(r"(?:(?<![\w)])-)?(?<![\w.])(?:\d{1,3}(?:,\d{3})+(?!\d)|\d+)(?:\.\d+)?")
+_NUMBER = re.compile(r"(?:(?<![\w)])-)?(?<![\w.])(?:\d{1,3}(?:,\d{3})+(?!\d)|\d+)(?:\.\d+)?", re.A)
 _CHOICES = re.compile(r",? or |, ")
 _CLAUSE_END = re.compile(r"[:?;]|\.(?: |\Z)")
-_DENIAL = re.compile(r"(?:\bnot|n't|\bnever|\bnor|\bneither|\bor)(?: \w{1,3})? [\"'*]*\Z")
+_DENIAL = re.compile(r"(?:\bnot|n't|\bnever|\bnor|\bneither)\b[^,.:;]*\Z|\bor(?: \w{1,3})? \W*\Z")
 _HEDGE = re.compile(r"[\"'*]*(?:,? or | ?/| is not | isn't |\?)")
+_WORDS_TOO = ("a", "i", "no")
+_GOES_ON = re.compile(r" (?!is\b)\w")
+"""Then such an answer is an ordinary word, as in `no idea`."""
 _OPPOSITES = {"yes": "no", "no": "yes", "true": "false", "false": "true"}
-_NEAR_CHARS = 16
+_NEAR_CHARS = 40
 _SENTENCE_CHARS_MAX = 20_000
 
 
@@ -42,8 +46,8 @@ def is_right(reply: str, question: Question, all_questions: Sequence[Question]) 
             _OPPOSITES.get(known, "")
         }
         others = {x for x in others if len(x) > 1 and not (_NUMBER.fullmatch(x) or _find(x, asked))}
-        if len(known) == 1:  # a letter may also be a word, so only its capital counts
-            given = given if _find(known.upper(), reply) else []
+        if known in _WORDS_TOO:
+            given = [x for x in given if not _GOES_ON.match(said, x.end())]
     others |= _list_choices(known, asked)
     rest = said.replace(known, " ") if any(x in known for x in others) else said
     has_other = has_other or any(_find(x, rest) for x in others - {known} if _is_telling(x))
@@ -56,7 +60,10 @@ def _read_number(text: str) -> Decimal:
 
 def _find(phrase: str, text: str) -> list[re.Match[str]]:
     """A sign beside a phrase makes it another, as in `C++` and `-5`."""
-    return list(re.finditer(rf"(?<![\w-]){re.escape(phrase)}(?![\w+#]|[.,]\d|-\w)", text))
+    pattern = re.escape(phrase)
+    if unicodedata.east_asian_width(phrase[0]) != "W":  # such scripts have no spaces between words
+        pattern = rf"(?<![\w-]){pattern}(?![\w+#]|[.,]\d|-\w)"
+    return list(re.finditer(pattern, text))
 
 
 def _is_telling(answer: str) -> bool:

@@ -24,7 +24,8 @@ AskModel = Callable[[bytes, Deliver, Withdrawal], Awaitable[Receipt]]
 """Has a chat answered as a stream. Raises Problem."""
 CALLS_AT_ONCE = 8
 LATE_SECONDS = 10.0
-_SILENT_SECONDS = 30.0
+_SILENT_SECONDS, _LOADING_SECONDS = 30.0, 120.0
+"""The longer holds without a quorum, or a quick liar would beat all models that are loading."""
 LONGEST_SECONDS = 900.0
 """The others wait no longer for a member, even if it keeps writing."""
 _SLOWNESS = 3
@@ -98,6 +99,8 @@ class Members:
         self._requirements = requirements
         self._silence_s = silence_s
         self.replies: list[Reply] = []
+        self.quorum = 1
+        self._answers = 0
         self._heard_at = -math.inf
         self._answered_at = math.inf
         self._slowest_start_s = self._slowest_answer_s = 0.0
@@ -122,7 +125,8 @@ class Members:
         latest = call.began_at + self._longest_s
         if self._answered_at == math.inf:
             return min(since + self._silence_s, latest)
-        silent_at = since + max(_SILENT_SECONDS, _SLOWNESS * self._slowest_start_s)
+        patience_s = _SILENT_SECONDS if self._answers >= self.quorum else _LOADING_SECONDS
+        silent_at = since + max(patience_s, _SLOWNESS * self._slowest_start_s)
         return min(silent_at, latest, max(call.began_at, self._answered_at) + LONGEST_SECONDS)
 
     async def ask(self, model: str, role: str, request: Json, call: Call | None = None) -> Reply:
@@ -142,7 +146,8 @@ class Members:
             problem = _explain_cancellation(call)
             with trio.move_on_after(_BILL_SECONDS if call.heard_at >= call.began_at else 0):
                 await call.withdrawal.wait_for_bill()
-        if problem is None:
+        if problem is None and said.text.strip():
+            self._answers += 1
             self._answered_at = min(self._answered_at, trio.current_time())
             self._slowest_start_s = max(self._slowest_start_s, call.first_wait_s)
             self._slowest_answer_s = max(self._slowest_answer_s, call.heard_at - call.began_at)

@@ -59,6 +59,7 @@ class Sitting:
     async def decide(self) -> Reply:
         """Raises Problem only if no member has an answer."""
         ballot = Ballot(self._weights)
+        self._members.quorum = (len(self._weights) + 1) // 2
         is_vote = self._panel.way == "vote"
         if is_vote:
             replies = await self._vote(ballot)
@@ -120,7 +121,7 @@ class Sitting:
             last = last | {"content": [*content, {"type": "text", "text": text}]}
         else:
             last = last | {"content": f"{content or ''}{text}"}
-        judge = self._panel.judge or self._panel.models[0]
+        judge = self._panel.judge or self._panel.models[min(sound)]
         request = self._request | {"messages": [*earlier, last]}
         return await self._members.ask(judge, "judge", request)
 
@@ -158,6 +159,8 @@ def _explain_failure(replies: Sequence[Reply]) -> Problem:
     if len({(each.type, each.status) for each in problems}) == 1 and problems[0].status < 500:
         return problems[0]
     causes = "; ".join(f"{x.model}: {x.problem.detail[:200]}" for x in replies if x.problem)
+    if cost := sum(reply.cost for reply in replies):
+        causes += f". Their calls have cost {cost:.6g} credits"
     return Problem("seller-failed", f"no member of the panel has answered: {causes}", status=502)
 
 

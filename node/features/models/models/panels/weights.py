@@ -6,6 +6,7 @@ from collections import defaultdict
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import fmean
 
 import msgspec
 import trio
@@ -63,7 +64,7 @@ class Weights:
 
     async def describe(self, panel: Panel) -> list[MemberGrade]:
         """The grades so far, if the panel has known answers. Raises Problem."""
-        return list(map(self._describe, await self._list_exams(panel)))
+        return self._grade(await self._list_exams(panel))
 
     async def find(self, panel: Panel, members: Members) -> list[float]:
         """Raises Problem if the file cannot be read."""
@@ -76,7 +77,7 @@ class Weights:
                     await self._ask_open(exam, graded, trio.current_time() + _FIRST_EXAM_SECONDS)
                 self._retry_later(exam, members)
         members.replies += graded.replies
-        return [self._describe(exam).weight for exam in exams]
+        return [grade.weight for grade in self._grade(exams)]
 
     async def _list_exams(self, panel: Panel) -> list[_Exam]:
         if not panel.known_answers:
@@ -91,10 +92,15 @@ class Weights:
         count = len(exam.questions)
         return self._records.grades.get(exam.digest, "").ljust(count, _OPEN)[:count]
 
-    def _describe(self, exam: _Exam) -> MemberGrade:
-        marks = self._get_marks(exam)
-        right, answered = marks.count(_RIGHT), marks.count(_RIGHT) + marks.count(_WRONG)
-        return MemberGrade(exam.model, right, answered, len(marks), compute_weight(right, answered))
+    def _grade(self, exams: Sequence[_Exam]) -> list[MemberGrade]:
+        """A member without any answer weighs as much as the others do on average."""
+        all_marks = list(map(self._get_marks, exams))
+        counts = [(x.count(_RIGHT), x.count(_RIGHT) + x.count(_WRONG)) for x in all_marks]
+        usual = fmean([compute_weight(*count) for count in counts if count[1]] or [1.0])
+        return [
+            MemberGrade(x.model, *y, len(x.questions), compute_weight(*y) if y[1] else usual)
+            for x, y in zip(exams, counts, strict=True)
+        ]
 
     def _retry_later(self, exam: _Exam, members: Members) -> None:
         """The task keeps this request's context, and so spends its token."""
