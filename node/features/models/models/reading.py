@@ -8,8 +8,8 @@ wants a whole answer but the server was asked for a stream, `Joiner` puts the ev
 
 import base64
 import struct
-from contextlib import suppress
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any
 
 import httpx
@@ -120,8 +120,7 @@ class Reader:
         if self._failure is not None:
             return
         if self._is_whole(buffer) and self._joiner is None:
-            await self._handle_events([bytearray(b"data:" + _make_event(bytes(buffer)))])
-            self._usage.set_output_estimate(self._meter.outputs_seen // BYTES_PER_TOKEN)
+            await self._forward_as_event(bytes(buffer))
         elif self._is_whole(buffer):
             self._is_stream = False
             await self.forward_whole(bytes(buffer))
@@ -131,6 +130,12 @@ class Reader:
         self._is_done |= self._finished_choices >= self._meter.request.count_choices()
         if self._joiner is not None and self._is_done and self._finished_choices:
             await self._work.emit(msgspec.json.encode(self._joiner.finish()) + b"\n")
+
+    async def _forward_as_event(self, answer: bytes) -> None:
+        if line := self._convert(event := _make_event(answer)):
+            self._usage.record_counts(_FIELDS.decode(event), is_whole=True)
+            await self._work.emit(line)
+            self._usage.set_output_estimate(self._meter.outputs_seen // BYTES_PER_TOKEN)
 
     def _is_whole(self, unread: bytearray) -> bool:
         """Whether a server that cannot stream has ignored the request for a stream."""
