@@ -5,6 +5,7 @@ without a form holds what a test puts in. A new field or answer joins by existin
 """
 
 import json
+import threading
 from base64 import b64encode
 from functools import cache
 from random import Random
@@ -115,7 +116,11 @@ def ask(monkeypatch, capsys, tmp_path):
     )
     said = []
 
-    def respond(_, method, url, **__):
+    request, this_thread = httpx.Client.request, threading.current_thread()
+
+    def respond(http, method, url, **options):
+        if threading.current_thread() is not this_thread:  # an earlier test's client
+            return request(http, method, url, **options)
         path = httpx.URL(url).path
         assert method == "GET", path
         return httpx.Response(200, content=msgspec.json.encode(answer(path, said[-1])))
