@@ -155,9 +155,10 @@ def test_a_seller_that_withholds_its_probabilities_is_asked_again_at_temperature
 def test_a_seller_with_the_habits_of_sglang_passes(market):
     set_habits(market, "sglang", cheap={"reports": "sglang chunks", "system": "Be kind"})
     with market.connect("sglang") as client:
-        while "passed " not in (record := market.read_records(client, "sglang")["cheap"]):
+        ask_until(market, client, "sglang", "passed 1")
+        for _ in range(100):  # beyond the checks that a new seller gets at any cost
             read_events(ask(client, "sglang", f"Story {next(NUMBERS)}", stream=True))
-        assert record.endswith("checks")
+        assert market.read_records(client, "sglang")["cheap"].endswith("checks")
 
 
 @pytest.mark.parametrize("status", [400, 500])

@@ -107,8 +107,7 @@ class Check:
         self._inputs: dict[bytes, int] = {}
         """The tokens that each asked copy has counted for the answer's prompt."""
         self.spent = 0
-        self.is_comparable = True
-        self._has_evaded = False
+        self.has_evaded = False
         """Whether the seller has given no usable answer when it was asked again."""
 
     async def run(self, checkers: Sequence[Checker], may_repeat: bool) -> Finding | None:
@@ -120,10 +119,9 @@ class Check:
             if self._answer.spots:
                 return await self._compare(self._request, self._answer.spots, checkers, True)
         finding = await self._repeat(checkers) if may_repeat else None
-        if self._has_evaded and self._answer.spots:  # then its own count of tokens excuses nothing
+        if self.has_evaded and self._answer.spots:  # then its own count of tokens excuses nothing
             with suppress(_Incomparable):
                 finding = await self._compare(self._request, self._answer.spots, checkers, True)
-        self.is_comparable = finding is not None
         return finding
 
     async def _repeat(self, checkers: Sequence[Checker]) -> Finding | None:
@@ -139,7 +137,7 @@ class Check:
         wishes = {"temperature": 0} | ({} if self._answer.has_logprobs else _NO_LOGPROBS)
         lines = await self._call(self._answer.seller, request | wishes, REPEATED_TOKENS)
         spots = await trio.to_thread.run_sync(choose_spots, lines, read_answer(lines), True)
-        self._has_evaded = not spots
+        self.has_evaded = not spots
         return await self._compare(request, spots, checkers, False) if spots else None
 
     async def _compare(
@@ -177,7 +175,7 @@ class Check:
         excess = await trio.to_thread.run_sync(
             compute_least_excess, spots, spreads, self._prompt, temperature
         )
-        if excess <= 0 or (not self._has_evaded and await self._has_other_prompt(checker)):
+        if excess <= 0 or (not self.has_evaded and await self._has_other_prompt(checker)):
             raise _Incomparable
         return excess
 

@@ -169,7 +169,7 @@ class ModelRecord(msgspec.Struct, omit_defaults=True):
         self.eager = max(0, self.eager - 1)
 
     def note_uncheckable(self) -> None:
-        """Count a sampled answer that gave nothing to compare. Old passes must not cover those."""
+        """Count a repeated request that gave nothing to compare. Old passes must not cover it."""
         self.passed //= 2
 
     def note_dispute(self, excess: float) -> None:

@@ -200,22 +200,22 @@ class Reviewer:
         tokens = answer.inputs + max(2 * longest // BYTES_PER_TOKEN, 2 * REPEATED_TOKENS)
         checkers = self._checkers.list_for(review.model, seller, watch.sources, tokens)
         is_watched = self._is_watched(review)
-        cost_max = (SPOTS + 1) * sum(sorted(checker.price for checker in checkers)[-2:])
-        if checkers and checkers[0].price == 0 and not self._can_pay(review, cost_max, is_watched):
-            checkers, cost_max = [checker for checker in checkers if not checker.price], 0
-        is_affordable = bool(checkers) and self._can_pay(review, cost_max, is_watched)
-        if not (answer.request and is_affordable):
-            if not answer.spots:
-                self._records.open(review.model, seller).note_uncheckable()
+        # Each check can pay for a repeat. Else a seller that needs one would never get it.
+        repeat_cost = self._checkers.compute_price(review.model, seller, tokens)
+        cost_max = (2 * SPOTS + 1) * sum(sorted(checker.price for checker in checkers)[-2:])
+        may_repeat = self._can_pay(review, cost_max + repeat_cost, is_watched)
+        if not may_repeat:
+            checkers = [checker for checker in checkers if not checker.price]
+            may_repeat = self._can_pay(review, repeat_cost, is_watched)
+        if not (answer.request and checkers):
             return
         self._records.open(review.model, seller).note_attempt()
-        repeat_max = 2 * cost_max + self._checkers.compute_price(review.model, seller, tokens)
         check = Check(answer, review.ask, self._trials)
-        finding = await check.run(checkers, self._can_pay(review, repeat_max, is_watched))
+        finding = await check.run(checkers, may_repeat)
         self._save_up(review, 0 if is_watched else -check.spent)
         if finding is not None:
             self._note_finding(review, finding)
-        elif not check.is_comparable:
+        elif check.has_evaded:
             self._records.open(review.model, seller).note_uncheckable()
 
     def _can_pay(self, review: _Review, cost: int, is_watched: bool) -> bool:
