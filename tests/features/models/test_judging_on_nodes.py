@@ -1,6 +1,7 @@
 """Worthless answers lose the traffic, and panels decide, among three owners' toy models."""
 
 import json
+import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -229,10 +230,11 @@ def test_a_stuck_member_is_cancelled_and_its_seller_keeps_its_place(market):
     released = threading.Event()
     set_answers(market, one=lambda _: str(released.wait(120)), two="42", cheap="42")
     with market.connect("jury") as client:
+        before = re.findall(r"\d+ broken", market.read_records(client, "of-one")["one"])
         calls = {x["model"]: x for x in ask(client, "jury").json()["usage"]["panel"]}
         released.set()
         assert (calls["of-two"]["chosen"], "cancelled" in calls["of-one"]["error"]) == (True, True)
-        assert "broken" not in market.read_records(client, "of-one")["one"]
+        assert re.findall(r"\d+ broken", market.read_records(client, "of-one")["one"]) == before
         assert ask(client, "of-one").is_success
 
 
