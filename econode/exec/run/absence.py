@@ -17,7 +17,7 @@ def arrange_absence(
     may_be_off: bool,
     send_rest: Callable[[], bool] | None = None,
 ) -> None:
-    """Cover a detached job, print its id, and say for how long the user may be away.
+    """Cover a detached job, say for how long the user may be away, and print its id.
 
     `send_rest` returns once the job needs this machine no more; False if it has ended.
     """
@@ -32,13 +32,13 @@ def arrange_absence(
     except Problem as problem:  # the job goes on, so the user needs its id
         cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"
     display.note_state(None, is_running=True)
-    display.announce_detached(link.job)
+    display.print_status(f"later: `econode job logs {short_id}`, `econode job fetch {short_id}`")
     when = "now" if may_be_off else "until then, and once this job has begun"
     if send_rest is None or send_rest():
         display.print_status(f"this machine may be off {when}; {cover}")
     else:
         display.print_status("the job has ended already, and this machine may be off now")
-    display.print_status(f"later: `econode job logs {short_id}`, `econode job fetch {short_id}`")
+    display.announce_detached(link.job)  # last, where scripts that merge both streams look for it
 
 
 def _describe_cover(lasts_ms: int | None) -> str:

@@ -137,7 +137,7 @@ def test_a_detached_job_that_lacks_a_file_is_frozen_unpaid_until_its_log_is_foll
     text = user.add_file("/usr/share/frozen/table")
     script = "sleep 2; cat /usr/share/frozen/table"
     process = user.start(ECONODE, "exec", "-y", "--system", "--detach", "sh", "-c", script)
-    job = process.stdout.readline().strip()
+    job = re.search(r"logs (\w+)", next(x for x in process.stderr if "later: " in x))[1]
     os.killpg(process.pid, signal.SIGKILL)  # the rest would follow only after a quiet second
     process.communicate()
 
