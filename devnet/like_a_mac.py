@@ -26,7 +26,8 @@ def disguise_environment(prefix: Path) -> None:
 
 def _disguise_process() -> None:
     sysconfig.get_config_vars()
-    import_module("urllib.request")  # it would load a library of macOS
+    for name in ("urllib.request", "ctypes.util"):  # they would load libraries of macOS
+        import_module(name)
     vars(sys).update(platform="darwin")
     vars(platform).update(machine=lambda: "arm64", system=lambda: "Darwin")
     for name in _LINUX_CALLS:

@@ -191,10 +191,12 @@ def _look_into_run(folder: Path, project: Path) -> list[str]:
                 with suppress(httpx.TransportError):  # the server does not listen yet
                     page = httpx.get(f"http://127.0.0.1:{port}/params.json", trust_env=False).text
         finally:
-            type_command("job", "cancel", job)
+            cancel = type_command("job", "cancel", job)
     expected = (project / "experiment/params.json").read_text()
     wrong = [text for text in (page, shell.text) if expected not in text]
-    return _list_faults([start, shell], 0) + [f"expected {expected}, got {x!r}" for x in wrong]
+    return _list_faults([start, shell, cancel], 0) + [
+        f"expected {expected}, got {x!r}" for x in wrong
+    ]
 
 
 def _list_faults(sessions: list[Session], questions_max: int) -> list[str]:
