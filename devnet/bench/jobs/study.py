@@ -192,11 +192,11 @@ def _look_into_run(folder: Path, project: Path) -> list[str]:
                     page = httpx.get(f"http://127.0.0.1:{port}/params.json", trust_env=False).text
         finally:
             cancel = type_command("job", "cancel", job)
+    forward.result()  # raises if that command has hung
     expected = (project / "experiment/params.json").read_text()
     wrong = [text for text in (page, shell.text) if expected not in text]
-    return _list_faults([start, shell, cancel], 0) + [
-        f"expected {expected}, got {x!r}" for x in wrong
-    ]
+    faults = _list_faults([start, shell, cancel], 0)
+    return faults + [f"expected {expected}, got {text!r}" for text in wrong]
 
 
 def _list_faults(sessions: list[Session], questions_max: int) -> list[str]:
