@@ -61,6 +61,11 @@ _CREDENTIAL = re.compile(
     re.IGNORECASE,
 )
 """Services spell their passwords in more ways than a project's search knows."""
+_OPENSSLS_SAMPLES = re.compile(
+    rb"(?m)^(private_key\s+= \$dir/private/cakey\.pem|challengePassword\s+= A challenge password"
+    rb"|secret =( pass:insta| \$insta::secret)?) ?(#.*)?$"
+)
+"""Every openssl.cnf has these lines, and most programs open that file."""
 _HOST_NAME_CHARS_MIN = 4
 
 
@@ -103,7 +108,7 @@ def may_be_private(file: BinaryIO) -> bool:
     content = file.read(SECRET_SEARCH_BYTES + 1)
     if len(content) > SECRET_SEARCH_BYTES or b"\0" in content:
         return True
-    text = _COMMENT.sub(b"", content)
+    text = _OPENSSLS_SAMPLES.sub(b"", _COMMENT.sub(b"", content))
     name = os.fsencode(socket.gethostname().partition(".")[0])
     is_telling = len(name) >= _HOST_NAME_CHARS_MIN and name != b"localhost"
     has_name = is_telling and re.search(rb"(?<![\w/.-])%b(?![\w/-])" % re.escape(name), text)

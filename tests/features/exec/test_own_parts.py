@@ -242,3 +242,11 @@ def test_an_address_with_a_password_in_mavens_records_stays(home):
     notes = {"a.lastUpdated": r"https\://ann\:Tr0ub4dor@repo/", "b.pom": "ftp://ann:Tr0ub4dor@repo"}
     write(home / ".m2/repository", notes | {"c.pom": "scm:git:ssh://git@host:ann/c"})
     assert list_sent(home, "mvn") == {".m2/repository/c.pom"}
+
+
+def test_an_edited_openssl_cnf_goes_unless_it_has_a_password_of_the_owners():
+    shipped = b"private_key\t= $dir/private/cakey.pem# The private key\nsecret = # disable PBM\n"
+    shipped += b"challengePassword\t\t= A challenge password\nsecret = pass:insta # both sides\n"
+    assert not may_be_private(io.BytesIO(shipped + b"[legacy_sect]\nactivate = 1\n"))
+    for line in (b"secret = pass:instant-noodles", b"input_password = tiger"):
+        assert may_be_private(io.BytesIO(shipped + line))
