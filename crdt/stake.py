@@ -1,7 +1,7 @@
 """The stake view: all balances, folded from the moves of credits in a committee's facts (events).
 
 An account's credits lie in buckets, such as `free`, `bonded` and `escrow`. Nothing else computes
-balances: the committee's own rules (`protocols/economy`) use the same `apply`, and anybody who
+balances: the committee's own rules (`protocols/ledger`) use the same `apply`, and anybody who
 holds a committee's log gets the same numbers from it.
 """
 

@@ -30,13 +30,13 @@ from devnet.processes import build_environment
 from econode.exec.summary import Summary
 from econode.machine.cache_folder import CACHE_VARIABLE, find_cache
 from econode.machine.syncing import write_atomic
+from node.calls import routes as call_routes
+from node.calls.claims import AT_ONCE_CLAIM_FEES
 from node.client.client import NodeClient, connect
-from node.features.calls.calls import routes as call_routes
-from node.features.calls.calls.claims import AT_ONCE_CLAIM_FEES
-from node.features.pooling.exec.routes import BIDS
-from node.features.tasks.jobs import routes as job_routes
+from node.exec.routes import BIDS
 from node.machine.installation import make_command
 from node.problem import Problem
+from node.tasks.jobs import routes as job_routes
 
 PROGRAM = Path(__file__).with_name("example") / "train.py"
 RESULTS = ("results/loss.csv", "results/loss.svg")

@@ -9,8 +9,8 @@ from identity.keys import PrivateKey, compute_peer_id
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.home.key_copy import note_key_copied
-from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member
+from protocols.ledger.semantics import SUPPORTED
 
 Settings = Mapping[tuple[str, str], object]
 """Values of config.toml, by section and key."""

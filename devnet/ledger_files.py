@@ -12,11 +12,11 @@ from devnet.invariants import Violation
 from identity import envelope
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from identity.errors import EconodeError
-from node.audit.verify import make_chain, verify_ledger
+from node.ledger.audit.verify import make_chain, verify_ledger
 from node.ledger.rows import LedgerError, decode_list
-from protocols.economy.operations.operation import OPERATION_BYTES_MAX, decode_operation
-from protocols.economy.operations.payments import Transfers
 from protocols.genesis import Genesis
+from protocols.ledger.operations.operation import OPERATION_BYTES_MAX, decode_operation
+from protocols.ledger.operations.payments import Transfers
 from protocols.messages import COMMIT_KIND, VOTE_BYTES_MAX, Commit, decode_vote
 
 _BUSY_S = 5.0

@@ -25,8 +25,8 @@ from node.home.config_file import load_config, render_table
 from node.home.folder import Home
 from node.problem import Problem
 from node.scripts.prepare import can_run_scripts
-from protocols.committee import compute_faults
 from protocols.genesis import MAIN_COMMITTEE, Parameters, compute_committee_id
+from protocols.pbft.committee import compute_faults
 
 NODES_MIN = 3
 """The smallest devnet has a buyer and two sellers: one runs a task, and the other checks it."""

@@ -34,7 +34,7 @@ from identity.keys import compute_peer_id
 from node import file_stats
 from node.client import client
 from node.client.client import NodeClient
-from node.features.pooling.exec.routes import BIDS
+from node.exec.routes import BIDS
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem

@@ -8,8 +8,8 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.features.tasks.tasks.commands.phases import read_state
 from node.schemas.service import FINAL_STATES
+from node.tasks.commands.phases import read_state
 
 RECENT_MAX = 8
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from node import file_stats
 from node.problem import Problem
-from protocols.economy.operations.operation import BLOB_BYTES_MAX
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 
 TASKS_DEFAULT = 64
 TASKS_MIN = 60

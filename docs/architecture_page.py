@@ -47,7 +47,7 @@ def _check_grouped(package: str, grouped: list[str]) -> None:
         names = ", ".join(f"{package}/{name}" for name in sorted(set(grouped) ^ set(found)))
         raise SystemExit(
             f"expected each folder of {package}/ in one group, but {names or 'one'} is not;"
-            " edit FOLDERS in docs/architecture_page.py, or GROUPS in node/features/__init__.py"
+            " edit FOLDERS in docs/architecture_page.py, or GROUPS in node/features.py"
         )
 
 

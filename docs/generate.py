@@ -263,7 +263,7 @@ def generate_logs() -> str:
 ANOMALIES_HEAD = """\
 # Anomalies
 
-Written by `docs/generate.py` from `node/features/extras/market/anomaly_rules.py`; do not edit.
+Written by `docs/generate.py` from `node/extras/market/anomaly_rules.py`; do not edit.
 
 `econode anomalies` (`GET /v1/anomalies`) shows what is unlike the rest in a committee's log, with
 the numbers behind it: kind, subject, what is observed, what is usual, over how many observations,
@@ -283,7 +283,7 @@ with the same log say the same (votes differ: each node keeps the first quorum t
 
 def generate_anomalies() -> str:
     """The page of the anomalies."""
-    from node.features.extras.market.anomaly_rules import RULES
+    from node.extras.market.anomaly_rules import RULES
 
     rows = [f"| `{kind}` | {rule} | {alike} |" for kind, (rule, alike) in RULES.items()]
     return ANOMALIES_HEAD + "\n".join(rows) + "\n"

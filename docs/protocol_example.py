@@ -16,8 +16,8 @@ sys.path.insert(0, str(ROOT))
 from devnet.vectors.fixtures.places import CREATED_MS, GENESIS, MEMBERS  # noqa: E402
 from identity import envelope, keys, schema  # noqa: E402
 from identity.envelope import Context  # noqa: E402
-from protocols.economy.operations.operation import Operation, Transfer  # noqa: E402
 from protocols.genesis import compute_committee_id  # noqa: E402
+from protocols.ledger.operations.operation import Operation, Transfer  # noqa: E402
 from protocols.messages import Commit, compute_batch_digest  # noqa: E402
 
 

@@ -11,12 +11,12 @@ from msgspec import inspect as types
 from devnet.vectors.cddl import list_rules
 from identity.schema import list_always
 from node.schemas.refusals import EXPLAINED
-from protocols.economy.amendment_model import BOUNDS, SEAT_BOUNDS
 from protocols.genesis import Parameters
+from protocols.ledger.amendment_model import BOUNDS, SEAT_BOUNDS
 
 ROOT = Path(__file__).resolve().parent.parent
 RULES = ROOT / "protocols" / "economy"
-FAULT_FINDERS = (ROOT / "protocols/auction/bundles.py", ROOT / "protocols/votes/answers.py")
+FAULT_FINDERS = (ROOT / "protocols/auction/bundles.py", ROOT / "protocols/tasks/votes/answers.py")
 """Files whose `find_fault` returns a reason that the rules then reject with."""
 
 HEAD = """\

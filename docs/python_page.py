@@ -49,7 +49,11 @@ SECTIONS = {
         "econode.workspace.Workspace",
     ],
     "Running your own functions": ["econode.Executor", "econode.Pool", "econode.Unchecked"],
-    "Offering functions": ["econode.capability", "econode.offering.Capability", "econode.progress"],
+    "Offering functions": [
+        "econode.capability",
+        "econode.agents.offering.Capability",
+        "econode.progress",
+    ],
     "LangGraph": ["econode.langgraph.EconodeStore", "econode.langgraph.NoteItem"],
     "Text files": ["econode.plain_text.decode", "econode.plain_text.NotText"],
     "Exceptions": [

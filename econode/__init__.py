@@ -43,12 +43,12 @@ if TYPE_CHECKING:
     from types import ModuleType
 
     from econode.actor import Actor
+    from econode.agents.offering import capability
+    from econode.agents.runs import progress
     from econode.connection import Connection
-    from econode.offering import capability
-    from econode.pool.executor import Executor
-    from econode.pool.process_pool import Pool
+    from econode.functions.executor import Executor
+    from econode.functions.process_pool import Pool
     from econode.proofs import check_proof
-    from econode.selling.runs import progress
     from econode.values import Unchecked
 
 _LAZY = {

@@ -1092,4 +1092,4 @@ class AsyncNode:
     from econode.client.owner import owner
     from econode.client.polls import polls
     from econode.client.rules import rules
-    from econode.jobs.record import jobs
+    from econode.tasks.record import jobs

@@ -18,8 +18,8 @@ from econode.client.files import upload
 from econode.errors import Error, GraphFailed, Refused
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import InvalidFileList, NamedFile, encode_with_files
-from econode.jobs.feeder import INPUT_BYTES_MAX
 from econode.plain_text import NotText, decode, normalise_list
+from econode.tasks.feeder import INPUT_BYTES_MAX
 
 Job = str | os.PathLike[str] | Mapping[str, Any]
 """A graph of tasks: the path of its TOML file, or the same content as a mapping."""

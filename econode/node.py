@@ -34,7 +34,7 @@ from econode.formats.file_list import NamedFile
 from econode.formats.script import ScriptResult
 from econode.formats.subject import Subject
 from econode.graphs import GraphResult, Job
-from econode.jobs.record import AsyncJobs
+from econode.tasks.record import AsyncJobs
 from econode.work import Accept, Done, Input, Result, Terms
 
 

@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any, TypeAlias
 from urllib.parse import unquote
 
+from econode.agents.calling import make_rejection_code
 from econode.client.caller import Caller
 from econode.client.verdicts import Accept as Accept
 from econode.client.verdicts import judge
@@ -37,9 +38,8 @@ from econode.formats.pack_format import (
     decode_results,
 )
 from econode.formats.value_bytes import ValueBytes
-from econode.jobs.feeder import Item
-from econode.jobs.record import warn
-from econode.selling.calling import make_rejection_code
+from econode.tasks.feeder import Item
+from econode.tasks.record import warn
 
 FINAL_STATES = frozenset({"settled", "failed", "cancelled"})
 REJECTED = "the input was rejected: "

@@ -48,11 +48,11 @@ def check_proof(
     import msgspec
 
     from identity.errors import EconodeError
-    from node.audit.formed_proofs import check_document
-    from node.audit.light_files import read_anchor
-    from node.audit.proven import Trust
     from node.home.folder import read_genesis
-    from protocols.light import make_anchor
+    from node.ledger.audit.formed_proofs import check_document
+    from node.ledger.audit.light_files import read_anchor
+    from node.ledger.audit.proven import Trust
+    from protocols.ledger.proofs.light import make_anchor
 
     committees = {trust} if isinstance(trust, str) else set(trust)
     try:

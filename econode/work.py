@@ -2,7 +2,7 @@
 
 A task is one paid run of a capability, a kind of work that sellers offer under a name. This module
 defines a task's options (`Terms`), and implements `run`, `map`, `submit` and `wait` of the client
-with the help of `econode.jobs`.
+with the help of `econode.tasks`.
 """
 
 import hashlib
@@ -24,14 +24,6 @@ from econode.client.wishing import wait_for_seller
 from econode.errors import Error, Refused, TaskFailed
 from econode.formats import failure_codes
 from econode.formats.json_values import encode_value
-from econode.jobs.acceptance import answer_delivered
-from econode.jobs.driver import drive, submit_all
-from econode.jobs.feeder import Feeder, Parcel, is_unanswered
-from econode.jobs.follower import Follower
-from econode.jobs.record import MARK_BYTES, JobRecord
-from econode.jobs.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
-from econode.jobs.shared_events import SharedEvents
-from econode.jobs.shared_opening import INPUT_BYTES_MAX, SharedOpening
 from econode.outcomes import FINAL_STATES as FINAL_STATES
 from econode.outcomes import Accept as Accept
 from econode.outcomes import Done as Done
@@ -39,6 +31,14 @@ from econode.outcomes import Input as Input
 from econode.outcomes import OpenTask
 from econode.outcomes import Result as Result
 from econode.plain_text import normalise_list
+from econode.tasks.acceptance import answer_delivered
+from econode.tasks.driver import drive, submit_all
+from econode.tasks.feeder import Feeder, Parcel, is_unanswered
+from econode.tasks.follower import Follower
+from econode.tasks.record import MARK_BYTES, JobRecord
+from econode.tasks.scheduler import AHEAD, FIRST_TASKS, Pace, Scheduler
+from econode.tasks.shared_events import SharedEvents
+from econode.tasks.shared_opening import INPUT_BYTES_MAX, SharedOpening
 
 
 class Terms(TypedDict, total=False):

@@ -26,6 +26,8 @@ from econode.exec.deliver.earlier_command import find_running
 from econode.exec.describe.forms import PortPair
 from econode.exec.describe.option import Interface
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.formats.messages import STDERR, STDOUT, Done, Interrupt
+from econode.exec.formats.steps import IDLE_SECONDS, INPUT_BYTES_MAX
 from econode.exec.handover import CommandOptions, check_summary, make_workspace_request, read_argv
 from econode.exec.link import Link
 from econode.exec.program_display import ProgramDisplay, open_caller
@@ -35,8 +37,6 @@ from econode.exec.summary import Summary
 from econode.exec.workspaces.entrance import open_workspace_files
 from econode.exec.workspaces.step import Step, StepOptions
 from econode.exec.workspaces.step_variables import choose_for_step, find_terms
-from econode.formats.commands.messages import STDERR, STDOUT, Done, Interrupt
-from econode.formats.commands.steps import IDLE_SECONDS, INPUT_BYTES_MAX
 from econode.node import Node
 from econode.problem import Problem
 

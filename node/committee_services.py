@@ -6,14 +6,14 @@ consensus state and its account.
 
 from functools import partial
 
-from node.consensus.journal import Journal
 from node.feature import load_features
 from node.monitoring.evidence import Docket
 from node.monitoring.fact_lines import FactLines, tell_submitted
 from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import Announcer
+from node.network.replication.blob_pins import Keeper
+from node.pbft.journal import Journal
 from node.place import Place
-from node.replication.blob_pins import Keeper
 from node.services.trading import list_trading_alarms
 from protocols.pbft.pool import Request
 

@@ -15,16 +15,17 @@ import trio
 from crdt.exchange import AntiEntropyMessage
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.agents.offers import list_capabilities
-from node.audit.pruner import HOUR_MS, Pruner
+from node.agents.capabilities import list_capabilities
+from node.agents.work.executor import Executor, read_limits
+from node.agents.work.limits import count_workers
 from node.committee_services import CommitteeServices
-from node.consensus.vote_log import VoteLog, mark_restored
 from node.feature import load_features
 from node.grants.book import GrantBook, open_book
 from node.grants.settler import Settler
 from node.home.capability import pair_judges
 from node.home.config import Config
 from node.home.folder import SCRATCH_NAME, Home
+from node.ledger.audit.pruner import HOUR_MS, Pruner
 from node.ledger.ledger import Ledger
 from node.logger.lines import about
 from node.machine.beat import await_beat
@@ -39,17 +40,16 @@ from node.monitoring.metrics import Telemetry
 from node.monitoring.span_settings import open_sender
 from node.monitoring.spans import RunTracer, TaskSpans
 from node.monitoring.versions import list_outdated
+from node.network.replication.blob_store import BlobError, StoreFull
 from node.opener import Opener
+from node.pbft.vote_log import VoteLog, mark_restored
 from node.place import NodeContext
 from node.problem import Problem
-from node.replication.blob_store import BlobError, StoreFull
-from node.work.executor import Executor, read_limits
-from node.work.limits import count_workers
-from protocols.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
-from protocols.briefs.messages import Subscribed, TellLight
-from protocols.evidence import TellEvidence
 from protocols.genesis import Genesis
+from protocols.ledger.briefs.messages import Subscribed, TellLight
+from protocols.ledger.evidence import TellEvidence
 from protocols.messages import GiveReceipt, WantReceipt
+from protocols.network.blob_messages import BlobChunk, BlobHave, BlobMissing, BlobOffer, BlobWant
 from protocols.router import AnyHop
 
 logger = logging.getLogger("econode.node")

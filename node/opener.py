@@ -12,14 +12,14 @@ import trio
 
 from crdt.facts import CommitteeFormed
 from node.committee_services import CommitteeServices
-from node.consensus.driver import Listener
-from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.monitoring.evidence import Docket
+from node.pbft.driver import Listener
+from node.pbft.listeners import Woken
 from node.place import NodeContext, Place, open_place
-from protocols.economy.members.committees import derive_founding
-from protocols.economy.model import Formed
 from protocols.genesis import MAIN_COMMITTEE
+from protocols.ledger.members.committees import derive_founding
+from protocols.ledger.model import Formed
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.opener")

@@ -19,11 +19,7 @@ import trio
 
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
-from node.consensus.account import Account
-from node.consensus.accuser import Accuser
-from node.consensus.driver import Driver
-from node.consensus.payer import Payer
-from node.consensus.vote_log import VoteLog
+from node.agents.work.executor import Executor
 from node.home.addresses import is_wildcard
 from node.home.config import Config
 from node.home.contacts import CONTACT_ADDRESSES_MAX, REPLY_VALID_MS, KeptContact
@@ -32,38 +28,42 @@ from node.home.folder import Home
 from node.home.interfaces import add_lan_address, expand_wildcards, list_container_names
 from node.ledger.epoch_ends import seek_ends
 from node.ledger.ledger import Ledger
+from node.ledger.light.following import MARKET_FRESH_SECONDS, REQUESTERS_MAX, Following
+from node.ledger.light.logs import LightLogs
 from node.ledger.replay import Replayed, replay
 from node.ledger.views import Views
-from node.light.following import MARKET_FRESH_SECONDS, REQUESTERS_MAX, Following
-from node.light.logs import LightLogs
-from node.links.address_book import AddressBook, Standing, is_usable
-from node.links.circuit import is_circuit
-from node.links.relay import read_limits
-from node.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
 from node.logger.lines import about
 from node.machine.clock import read_clock_ms, read_timer_ms
-from node.nearby.neighbours import Neighbours
+from node.network.links.address_book import AddressBook, Standing, is_usable
+from node.network.links.circuit import is_circuit
+from node.network.links.relay import read_limits
+from node.network.links.transport import ADDRESSES_PER_PEER_MAX, PEERS_MAX, PeerAddress, Transport
+from node.network.nearby.neighbours import Neighbours
+from node.network.replication.async_blob_store import AsyncBlobStore
+from node.network.replication.blob_store import BlobStore
+from node.network.replication.blobs import Blobs
+from node.network.replication.peer_logs import Logs
+from node.network.replication.receipts import Receipts
+from node.network.replication.seals import Seals
+from node.pbft.account import Account
+from node.pbft.accuser import Accuser
+from node.pbft.driver import Driver
+from node.pbft.payer import Payer
+from node.pbft.vote_log import VoteLog
 from node.problem import Problem
-from node.replication.async_blob_store import AsyncBlobStore
-from node.replication.blob_store import BlobStore
-from node.replication.blobs import Blobs
-from node.replication.peer_logs import Logs
-from node.replication.receipts import Receipts
-from node.replication.seals import Seals
 from node.service_set import ServiceSet
-from node.work.executor import Executor
-from protocols import blob_messages
 from protocols.bounded import put_newest
 from protocols.calls.messages import FEATURE as CALLS
-from protocols.committee import Committee
-from protocols.economy.chain import Chain
-from protocols.economy.operations.receipts import check_receipt
-from protocols.files.messages import FEATURE as FILES
 from protocols.genesis import MAIN_COMMITTEE, Founding, Genesis, compute_committee_id
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.receipts import check_receipt
 from protocols.messages import FRAME_BYTES_MAX, Hop
+from protocols.network import blob_messages
+from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
+from protocols.pbft.submitter import Submitter
 from protocols.router import Router, Seat, encode_frame
-from protocols.submitter import Submitter
+from protocols.tasks.files.messages import FEATURE as FILES
 
 logger = logging.getLogger("econode.place")
 
@@ -79,7 +79,7 @@ class NodeContext:
     observed_address: str | None = None
     """The outside address of a router that forwards nothing; the same feature sets it."""
     own_machines: frozenset[bytes] = frozenset()
-    """The owner's other machines; `node/features/pooling/sharing/` sets them."""
+    """The owner's other machines; `node/sharing/` sets them."""
     lost_machines: frozenset[bytes] = frozenset()
     """Those that were removed, or wait after a restore. No direct work goes there."""
     avoided: frozenset[bytes] = frozenset()
@@ -123,7 +123,7 @@ class NodeContext:
         self.partners: dict[str, tuple[bytes, ...]] = {}
         """For each feature's name, the accounts that the feature wants dialled: see `dial`."""
         self.addresses = AddressBook(self.network, self._classify_peer)
-        """The addresses that peers have signed; `node/features/joining/peers/` exchanges them."""
+        """The addresses that peers have signed; `node/network/peers/` exchanges them."""
         self.contacts: dict[bytes, list[KeptContact]] = {}
         """The nodes that this node's invitations to the network named, with their addresses."""
         self.replies: dict[bytes, list[KeptContact]] = {}

@@ -8,8 +8,8 @@ import inspect
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from typing import Any, cast
 
-from node.consensus.driver import Listener
 from node.ledger.troubles import SupervisedNursery
+from node.pbft.driver import Listener
 
 Sample = tuple[str, tuple[str, ...], float]
 """A metric's name, the values of its labels in their order, and its value."""

@@ -16,9 +16,9 @@ from crdt.facts.upgrades import Semantics
 from identity import keys, schema
 from identity.errors import EconodeError, InvalidBytes
 from identity.schema import Amount, Name, Positive, TimeMs
-from protocols.committee import Committee
-from protocols.named_rules import SINCE, get_rules
-from protocols.predecessor import Predecessor
+from protocols.ledger.named_rules import SINCE, get_rules
+from protocols.ledger.successor.predecessor import Predecessor
+from protocols.pbft.committee import Committee
 
 MEMBERS_MAX = 100
 ACCOUNTS_MAX = 10_000

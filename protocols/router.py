@@ -18,11 +18,12 @@ from identity.certificate import Certificate
 from identity.envelope import Statement
 from identity.errors import ForgedSignature, InvalidBytes, InvalidSchema
 from protocols import usual
-from protocols.actors.messages import AboutActors
-from protocols.blob_messages import Message as BlobMessage
-from protocols.briefs.messages import ToLight, ToMember
-from protocols.economy.semantics import SUPPORTED
-from protocols.evidence import TellEvidence
+from protocols.extras.actors.messages import AboutActors
+from protocols.ledger.briefs.messages import ToLight, ToMember
+from protocols.ledger.evidence import TellEvidence
+from protocols.ledger.requests import load_admissible, load_batch
+from protocols.ledger.semantics import SUPPORTED
+from protocols.membership.seats import AskSeat, ShowReadiness, TellSeat
 from protocols.messages import (
     CERTIFICATE_BYTES_MAX,
     FRAME_BYTES_MAX,
@@ -55,16 +56,15 @@ from protocols.messages import (
     WantReceipt,
     decode_vote,
 )
+from protocols.network.blob_messages import Message as BlobMessage
 from protocols.pbft.catch_up import CatchUp
 from protocols.pbft.core import Core
 from protocols.pbft.epoch import find_entry
 from protocols.pbft.followed import EndSeeker
 from protocols.pbft.pool import Request
 from protocols.pbft.restore import make_core, restore
-from protocols.requests import load_admissible, load_batch
-from protocols.seats import AskSeat, ShowReadiness, TellSeat
 from protocols.step import Certified, Fault, Persist, Send, Step
-from protocols.task_logs import GiveTaskLog, WantTaskLog
+from protocols.tasks.task_logs import GiveTaskLog, WantTaskLog
 
 FORGED_MAX = 8
 """After this many forged votes in one message, the rest of the message is ignored."""

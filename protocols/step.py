@@ -1,7 +1,7 @@
 """`Step`, the output of the sans-I/O consensus cores, and the contract for code that drives them.
 
 A whole member is a `Seat` and a loop around it (`tests/pbft/test_driver_example.py` runs this one;
-`node/consensus/driver.py` is that of a node):
+`node/pbft/driver.py` is that of a node):
 
     async def drive(seat, disk, ledger, links):
         step = seat.restore(disk.read(), links.now_ms())
@@ -43,7 +43,7 @@ from crdt.log import Entry
 from crdt.tasks import TaskRow
 from identity.certificate import Certificate
 from identity.envelope import Statement
-from protocols.light import EpochEnd
+from protocols.ledger.proofs.light import EpochEnd
 from protocols.messages import Hop
 
 

@@ -122,7 +122,7 @@ browser | docs | mcp | a2a | otel | dask | scripts | native | meaning | function
     install_locked -r "requirements/requirements-$1.lock"
     ;;
 bubblewrap)
-    "$VENV"/bin/python -P -m node.environments.bubblewrap_download
+    "$VENV"/bin/python -P -m node.exec.environments.bubblewrap_download
     ;;
 package)
     echo "setup: installing Econode itself"

@@ -14,13 +14,13 @@ ROOT = Path(__file__).resolve().parent.parent
 ALWAYS = "tests/test_product.py"
 TEST_FOLDERS = {
     "docs": "docs",
-    "econode/pool": "features/pool",
+    "econode/functions": "features/pool",
     "econode/project": "features/exec",
-    "node/containers": "containers",
+    "node/sandbox/containers": "containers",
     "node/dashboard": "browser",
-    "node/environments": "environments",
-    "node/folders": "features/exec",
-    "node/native": "features/native",
+    "node/exec/environments": "environments",
+    "node/exec/folders": "features/exec",
+    "node/functions/native": "features/native",
     "README.md": "docs",
 }
 """Folders in tests/ that reach some source through processes, and so do not import it. A feature's

@@ -7,7 +7,7 @@ import sys
 
 from hypothesis import settings
 
-import node.links  # noqa: F401  (lets libp2p load without coincurve)
+import node.network.links  # noqa: F401  (lets libp2p load without coincurve)
 
 pytest_plugins = ("tests.placing", "tests.sampling", "tests.skips", "tests.timing")
 

@@ -12,7 +12,7 @@ REMEDIES: dict[str, dict[str, str]] = {
     "test_tidy.py": {"": "correct the file named above; tests/tidy_rules.py has the rules"},
     "test_import_circles.py": {"no_import_circle": "remove one of the imports named above"},
     "test_feature_groups.py": {
-        "is_listed": "name the folder in FEATURES or GROUPS, in node/features/__init__.py",
+        "is_listed": "name the folder in FEATURES or GROUPS, in node/features.py",
         "imports_no_extra": "look the service up by its class, or move it out of `extras`",
         "one_way": "look the service up by its class, or move the feature to a later group",
     },
@@ -54,7 +54,7 @@ REMEDIES: dict[str, dict[str, str]] = {
     "defects/test_seeded.py": {"defect_fits": f"{_DEFECT}tests/defects/seeded.py"},
     "docs": {"": f"{_GENERATE}; if that does not help, edit the page in docs/ or the docstring"},
     "economy/test_small_state.py": {
-        "largest_fact": "add the fact's largest form to tests/economy/test_small_state.py"
+        "largest_fact": "add the fact's largest form to tests/ledger/rules/test_small_state.py"
     },
     "fuzz/test_decoders.py": {
         "every_decoder": "add it to tests/fuzz/targets.py; run `python -m tests.fuzz.corpus NAME`"

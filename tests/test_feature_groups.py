@@ -10,8 +10,8 @@ from node.features import FEATURES, GROUPS
 ROOT = Path(__file__).resolve().parent.parent
 FOLDER = ROOT / "node" / "features"
 EXCEPTIONS = {
-    "node/commands/ledgers/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
-    "node/features/tasks/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
+    "node/ledger/commands/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
+    "node/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
     # Parts of `NodeClient` that commands still use; new code uses `client.call`.
     **{
         f"node/client/{x}.py": {x}
@@ -71,9 +71,9 @@ def test_the_core_imports_no_extra():
 @pytest.mark.parametrize(
     "source",
     [
-        "import node.features.extras.polls.service",
-        "from node.features.extras import polls",
-        "def f():\n    from node.features.extras.polls.service import Polls",
+        "import node.extras.polls.service",
+        "from node.extras import polls",
+        "def f():\n    from node.extras.polls.service import Polls",
     ],
 )
 def test_an_import_of_an_extra_is_noticed(source):
@@ -83,11 +83,11 @@ def test_an_import_of_an_extra_is_noticed(source):
 @pytest.mark.parametrize(
     ("path", "source", "groups"),
     [
-        ("calls/calls/buyer.py", "from node.features.pooling.runs import sale", {"pooling"}),
-        ("calls/calls/handlers.py", "import node.features.pooling.runs.sale", {"pooling"}),
-        ("calls/calls/buyer.py", "from node.features.pooling.exec import routes", set()),
-        ("calls/calls/commands.py", "import node.features.pooling.runs.sale", set()),
-        ("pooling/runs/sale.py", "from node.features.calls.calls import buyer", set()),
+        ("calls/calls/buyer.py", "from node.exec.queue import sale", {"pooling"}),
+        ("calls/calls/handlers.py", "import node.exec.queue.sale", {"pooling"}),
+        ("calls/calls/buyer.py", "from node.exec import routes", set()),
+        ("calls/calls/commands.py", "import node.exec.queue.sale", set()),
+        ("pooling/runs/sale.py", "from node.calls import buyer", set()),
     ],
 )
 def test_an_import_of_a_later_group_is_noticed(path, source, groups):

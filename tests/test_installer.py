@@ -12,9 +12,9 @@ from pathlib import Path
 import pytest
 
 from econode.machine.package_index import PYTHON
-from node.features.joining.invitations.commands.launchd import render_agent
-from node.native.interpreters import find_installed
-from tests.features.native.pythons import publish
+from node.membership.invitations.commands.launchd import render_agent
+from node.sandbox.packages.interpreters import find_installed
+from tests.functions.native.pythons import publish
 
 ROOT = Path(__file__).parents[1]
 TOOLS = "sh dirname uname grep mkdir mktemp rm sha256sum tar gzip readlink id basename"

@@ -10,9 +10,9 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.scripted_model import serving
 from node.home.folder import Home
-from tests.containers.running import require_containers
-from tests.features.exec.test_on_nodes import User
-from tests.features.native.seller import needs_landlock
+from tests.exec.test_on_nodes import User
+from tests.functions.native.seller import needs_landlock
+from tests.sandbox.containers.running import require_containers
 from tests.waiting import wait_until
 
 pytestmark = [needs_landlock, pytest.mark.timeout(600)]

@@ -140,10 +140,10 @@ def test_the_commit_decides_which_long_tests_run():
     [
         ("node/near.py", "unit"),
         ("node/deep.py", "unit"),
-        ("node/features/extras/chat/service.py", "chat"),
+        ("node/extras/chat/service.py", "chat"),
         ("node/gone.py", "page"),
         ("tests/helper.py", "chat unit"),
-        ("tests/features/conftest.py", "chat"),
+        ("tests/fixtures.py", "chat"),
         ("tests/test_page.py", "page"),
         ("docs/guide.md", "page"),
     ],
@@ -152,11 +152,11 @@ def test_a_change_selects_the_nearest_tests(changed, selected):
     sources = {
         "node/deep.py": "",
         "node/near.py": "import node.deep",
-        "node/features/extras/chat/service.py": "import node.near",
+        "node/extras/chat/service.py": "import node.near",
         "tests/helper.py": "",
         "tests/test_unit.py": "from node import near; import tests.helper",
         "tests/test_page.py": "import node.gone; open('guide.md')",
-        "tests/features/conftest.py": "import tests.helper",
+        "tests/fixtures.py": "import tests.helper",
         "tests/features/chat/test_chat.py": "",
     }
     found = " ".join(select_tests([changed], sources))

@@ -124,7 +124,7 @@ BANNED_IN_PURE = frozenset(
 PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
 INTEGER_PLACES = ("crdt/", "protocols/")
-ESTIMATES = ("protocols/forecast/", "protocols/runs/")
+ESTIMATES = ("protocols/tasks/forecast/", "protocols/exec/")
 """No two nodes need to agree on these."""
 BROAD = frozenset({"", "Exception", "BaseException"})  # "" is a bare `except:`
 PRINT_PLACES = ("node/cli", "devnet/")
@@ -396,7 +396,7 @@ def check_ways(path: PurePosixPath, text: str) -> list[str]:
     plans keep their own notion, and the referee may not borrow the product's."""
     if "referee" in str(path):
         pattern = r"\.checking\b"
-    elif _layer(path) and not str(path).startswith(("devnet/sim/", "protocols/economy/checking/")):
+    elif _layer(path) and not str(path).startswith(("devnet/sim/", "protocols/ledger/checking/")):
         pattern = r"\b(is_spot|has_tolerance|is_checked_by_workers)\b|isinstance\(\S*checking\b"
         if path.parts[0] in ("protocols", "node") and not READS_VERIFICATION.search(str(path)):
             pattern += r'|\bverification (==|!=|(not )?in) \(?"\w+"'

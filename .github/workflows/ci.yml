@@ -84,4 +84,4 @@ jobs:
       - run: sh requirements/install.sh native
       - run: >-
           .venv/bin/python -m pytest tests/system/test_other_systems.py
-          tests/serving/test_memory_watch.py tests/features/pool/test_own_checks.py
+          tests/agents/serving/test_memory_watch.py tests/functions/executor/test_own_checks.py

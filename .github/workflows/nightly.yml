@@ -93,7 +93,7 @@ jobs:
         with:
           persist-credentials: false
       - run: apt-get update && apt-get install -y --no-install-recommends qemu-user
-      - run: make test-full ARGS="tests/features/native/test_libraries.py -k emulated"
+      - run: make test-full ARGS="tests/functions/native/test_libraries.py -k emulated"
 
   codex:
     runs-on: ubuntu-24.04
@@ -115,5 +115,5 @@ jobs:
           ip link set lo up
           llama-server --model out/$MODEL --jinja --ctx-size 32768 --port 8080 &
           curl --fail --retry 60 --retry-delay 1 --retry-all-errors http://127.0.0.1:8080/health
-          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/features/models tests/features/exec -k codex"
+          MODEL_SERVERS=http://127.0.0.1:8080/v1 make test-full ARGS="tests/models tests/exec -k codex"
           END

@@ -1,7 +1,7 @@
 """Log records of changes to cells: small named values that a committee stores and updates by
 consensus.
 
-Their rules are in `protocols/economy/cells`.
+Their rules are in `protocols/ledger/cells`.
 """
 
 from typing import Annotated

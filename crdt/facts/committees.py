@@ -94,7 +94,7 @@ class Exported(Fact, frozen=True, tag="exported"):
     """Records that credits were sent to an account in another committee.
 
     The transfers to each committee are numbered, and this one has `number`. `link` is a hash that
-    chains it to all earlier ones (`protocols/economy/members/borders.py`). `operation` is the id of
+    chains it to all earlier ones (`protocols/ledger/members/borders.py`). `operation` is the id of
     the operation that requested it.
     """
 

@@ -1,6 +1,6 @@
 """Log records of votes to remove or replace a committee's members.
 
-The rules are in `protocols/economy/members/votes.py`.
+The rules are in `protocols/ledger/members/votes.py`.
 
 A committee is a group of nodes that keeps a ledger, and a seat is a membership in it. In a
 succession, another account takes over a member's seat and credits, and the member's account is

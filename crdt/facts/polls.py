@@ -1,4 +1,4 @@
-"""Log records of polls. Their rules are in `protocols/economy/polls`.
+"""Log records of polls. Their rules are in `protocols/ledger/polls`.
 
 In a poll, accounts vote on a question and the committee counts their ballots. A voter's weight is
 one, or else its bond (staked credits). A voter may name a delegate, whose ballot counts for it if

@@ -1,6 +1,6 @@
 """Log records of applications for seats (memberships) in a committee, and of votes on them.
 
-The rules are in `protocols/economy/members/seats.py`.
+The rules are in `protocols/ledger/members/seats.py`.
 
 An applicant stakes credits as a bond. Once enough members consent, it is admitted as a candidate,
 which may then be given a seat.

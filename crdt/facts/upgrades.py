@@ -1,6 +1,6 @@
 """Log records of a committee's upgrade to a new version of the consensus rules.
 
-See `protocols/economy/members/upgrades.py`.
+See `protocols/ledger/members/upgrades.py`.
 
 Each member announces the versions that its software supports, and consents to a switch. Once a
 quorum of q members has consented, the current epoch (period of fixed members and rules) ends, and

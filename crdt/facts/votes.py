@@ -22,7 +22,7 @@ SURE_PPM = 700_000
 """The default share of the voters' weight that the winning answers need to end the vote."""
 OPTIONS_MAX = 64
 ANSWERS_BYTES_MAX = 512
-"""The size limit of one voter's answers to all questions (`protocols/votes/answers.py`)."""
+"""The size limit of one voter's answers to all questions (`protocols/tasks/votes/answers.py`)."""
 OPTION_CHARACTERS_MAX = 48
 
 _Ppm = Annotated[int, msgspec.Meta(ge=0, le=PPM)]
@@ -101,7 +101,7 @@ class AnswersCounted(RoundFact, frozen=True, tag="answers_counted"):
     """Records the outcome of a vote among agents on a task's result, and which voters are paid.
 
     It can be recomputed from the task's terms, the revealed answers and the weights alone
-    (`protocols/votes/verify.py`).
+    (`protocols/tasks/votes/verify.py`).
 
     `result` holds the winning answers as text, one a line, and `output` is its digest. `sure_ppm`
     is the share of the voters' weight that supports a winning answer, averaged over the questions.

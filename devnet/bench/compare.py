@@ -17,8 +17,11 @@ from node.problem import Problem
 TREE = Path(__file__).resolve().parents[2]
 _SPELLINGS = {
     "node/commands/group.py": ("type_descriptor.is_list", "type_descriptor.is_variadic"),
-    "node/links/wire.py": ("socket.TCP_NOTSENT_LOWAT", 'getattr(socket, "TCP_NOTSENT_LOWAT", 25)'),
-    "node/containers/bubblewrap.py": (
+    "node/network/links/wire.py": (
+        "socket.TCP_NOTSENT_LOWAT",
+        'getattr(socket, "TCP_NOTSENT_LOWAT", 25)',
+    ),
+    "node/sandbox/containers/bubblewrap.py": (
         'os.memfd_create("container")',
         '__import__("ctypes").CDLL(None).memfd_create(b"container", 1)',
     ),

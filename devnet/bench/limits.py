@@ -21,8 +21,8 @@ from devnet.bench.report import Recorder, Report
 from identity import cbor, envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, verify
-from node.consensus.vote_log import VoteLog
-from protocols.economy.operations.operation import OPERATION_KIND, Operation, Transfer
+from node.pbft.vote_log import VoteLog
+from protocols.ledger.operations.operation import OPERATION_KIND, Operation, Transfer
 from protocols.messages import COMMIT_KIND, Commit
 from protocols.step import Persist
 

@@ -10,7 +10,7 @@ from collections.abc import Callable
 from devnet.roles import VICTIM
 from identity.keys import parse_peer_id
 from node.cli import main
-from protocols.economy.operations.operation import CommitBids
+from protocols.ledger.operations.operation import CommitBids
 from protocols.pbft.pool import Pool, Request
 
 Take = Callable[[Pool, bytes], Request | None]

@@ -12,8 +12,8 @@ from dataclasses import dataclass
 from node.agents.agent import Agent
 from node.cli import main
 from protocols.agents.plan import Failure, Outcome, Outcomes, Output, Planner
-from protocols.economy.model import Duty, Task
-from protocols.economy.operations.operation import WorkCommitment
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.operations.operation import WorkCommitment
 
 Run = Callable[[Agent, Duty], Awaitable[tuple[Outcome, bool]]]
 Seal = Callable[[Planner, Duty, Outcomes], WorkCommitment | None]

@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from identity import envelope, schema
 from node.cli import main
-from node.consensus.driver import Driver
+from node.pbft.driver import Driver
 from protocols.messages import (
     PRE_PREPARE_KIND,
     VOTE_BYTES_MAX,

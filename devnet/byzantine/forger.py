@@ -3,11 +3,11 @@
 import re
 from pathlib import Path
 
-from econode.formats.commands.messages import Order, Outcome
+from econode.exec.formats.messages import Order, Outcome
 from node.cli import main
-from node.containers.spec import Spec
-from node.features.pooling.exec.seller.execution import CommandRunner
-from node.features.pooling.runs.attempt import Attempt
+from node.exec.queue.attempt import Attempt
+from node.exec.seller.execution import CommandRunner
+from node.sandbox.containers.spec import Spec
 
 
 def alter(table: bytes) -> bytes:

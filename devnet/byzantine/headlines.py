@@ -26,7 +26,7 @@ def write(text: bytes) -> bytes:
 
 
 def judge(case: bytes) -> bytes:
-    """Score a headline honestly; `node/work/judging.py` defines the format of `case`."""
+    """Score a headline honestly; `node/agents/work/judging.py` defines the format of `case`."""
     given = json.loads(case)
     text, headline = (base64.b64decode(given[name]) for name in ("input", "output"))
     return WHOLE if text.startswith(headline + b".") else CUT

@@ -11,7 +11,7 @@ from devnet.byzantine.forger import forge_results
 from node.agents.agent import Agent
 from node.agents.trials import Trials
 from node.cli import main
-from protocols.economy.operations.operation import Offer
+from protocols.ledger.operations.operation import Offer
 
 
 def offer_again(honest: Callable[[Agent], None]) -> Callable[[Agent], None]:

@@ -17,18 +17,18 @@ from identity.keys import PrivateKey
 from node.agents.agent import compute_agent_secret
 from node.cli import main
 from node.committee_services import CommitteeServices
-from node.consensus.account import Account
-from node.consensus.listeners import Woken
+from node.pbft.account import Account
+from node.pbft.listeners import Woken
 from node.place import Place
-from protocols.agents.plan_auctions import Trader
-from protocols.economy.operations.auctions import (
+from protocols.extras.plan_auctions import Trader
+from protocols.ledger.operations.auctions import (
     CommitAuctionBid,
     OpenAuction,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import Transfer
+from protocols.ledger.operations.operation import Transfer
+from protocols.pbft.submitter import Submitter
 from protocols.step import Executed
-from protocols.submitter import Submitter
 
 CAP = 1_000
 TERMS = AuctionTerms(

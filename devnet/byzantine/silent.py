@@ -7,7 +7,7 @@ work, and while it is the primary, nothing is ordered.
 from collections.abc import Callable
 
 from node.cli import main
-from node.consensus.driver import Driver
+from node.pbft.driver import Driver
 from protocols.messages import AskState, FetchBatches, FetchBody, FetchState, Status
 from protocols.step import Send
 

@@ -7,7 +7,7 @@ exists it behaves normally; otherwise it would be replaced before the test's wor
 from collections.abc import Callable
 
 from node.cli import main
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 from protocols.pbft.core import Core
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Step

@@ -11,9 +11,9 @@ import trio
 from node.cli import main
 from node.committee_services import CommitteeServices
 from node.place import Place
-from protocols.economy.operations.operation import Transfer
+from protocols.ledger.operations.operation import Transfer
+from protocols.pbft.submitter import IN_FLIGHT_MAX, pack_submits
 from protocols.router import encode_frame
-from protocols.submitter import IN_FLIGHT_MAX, pack_submits
 
 LEFT_FREE = 32
 """The slots for pending operations that are left for the node's own bids and results."""

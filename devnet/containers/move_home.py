@@ -10,8 +10,8 @@ import sys
 from pathlib import Path
 
 from node.home.folder import Home
-from node.native import folders
 from node.problem import Problem
+from node.sandbox import folders
 
 
 def move_home(old: Path, new: Path) -> str:

@@ -24,10 +24,10 @@ from devnet.experiments.ask_town import FORM, Job, Town
 from node.home.ask_rules import load_rules
 from node.problem import Problem
 from node.schemas.task_options import PLAIN
-from protocols.agents.quotes import add_check_fee
-from protocols.ask.choice import Request, Unfit, Way, choose, fit_budget
-from protocols.ask.past import deserves_another, select_recent
-from protocols.ask.rules import RULES, Rule
+from protocols.extras.ask.choice import Request, Unfit, Way, choose, fit_budget
+from protocols.extras.ask.past import deserves_another, select_recent
+from protocols.extras.ask.rules import RULES, Rule
+from protocols.tasks.quotes import add_check_fee
 
 TOWNS = 20
 REQUESTS = 50

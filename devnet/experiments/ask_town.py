@@ -22,27 +22,27 @@ from crdt.facts.votes import AnswerForm
 from crdt.tasks import TaskRow, fold_task, get_task
 from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Findings, Output, Planner
-from protocols.agents.quotes import Seller, Supply
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.ask.choice import Request
-from protocols.ask.rules import STAKES
-from protocols.committee import Committee
-from protocols.economy.model import Task
-from protocols.economy.operations.operation import (
+from protocols.extras.ask.choice import Request
+from protocols.extras.ask.rules import STAKES
+from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
+from protocols.ledger.model import Task
+from protocols.ledger.operations.operation import (
     AnyBody,
     Offer,
     OpenTasks,
     StorageReceipt,
     TaskSpec,
 )
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
-from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
-from protocols.votes.answers import read_output
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.ledger.operations.tasks import AcceptWork
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
+from protocols.pbft.committee import Committee
+from protocols.tasks.asking import plan_asking
+from protocols.tasks.quotes import Seller, Supply
+from protocols.tasks.votes.answers import read_output
 
 ANSWERS = ("a", "b", "c", "d")
 FORM = AnswerForm("choice", ANSWERS)

@@ -28,7 +28,7 @@ from devnet.experiments.selection import (
     Course,
     imitate,
 )
-from econode.pool.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
+from econode.functions.scheduling.check_rate import CHECK_INTERVAL_MAX, compute_check_interval
 from protocols.genesis import Parameters
 
 PATIENT = "lies once trusted"

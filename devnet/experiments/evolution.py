@@ -38,14 +38,14 @@ from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
-from protocols.agents.shunning import add_avoided
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.economy.semantics import SUPPORTED
-from protocols.named_rules import get_rules
+from protocols.ledger.checking.tolerance import list_dissents
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.named_rules import get_rules
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.ledger.semantics import SUPPORTED
+from protocols.tasks.shunning import add_avoided
 
 BUDGET = 200
 PROBATION, PROBED = 8, 0.25

@@ -13,8 +13,8 @@ from collections.abc import Iterable, Sequence
 from datetime import datetime
 from pathlib import Path
 
-from protocols.forecast.demand import HORIZON_INTERVALS, Demand
-from protocols.forecast.durations import ALL, Durations, compute_loss
+from protocols.tasks.forecast.demand import HORIZON_INTERVALS, Demand
+from protocols.tasks.forecast.durations import ALL, Durations, compute_loss
 
 TRACES = ("llm_code", "llm_conv")
 SERIES = {"nyc_taxi": 1_800, "elb_request_count_8c0756": 300, "Twitter_volume_AMZN": 300}

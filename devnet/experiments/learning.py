@@ -23,15 +23,15 @@ from crdt.facts import Awarded, Fact, TaskEnded, TaskTerms, WorkCommitted
 from crdt.facts.tasks import Mechanism
 from devnet.sim.market.crowd import CAPABILITY, Crowd
 from node.home.config import NEW_HOME, Agent
-from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote
 from protocols.agents.strategies import Cost
-from protocols.economy.operations.operation import Offer
-from protocols.economy.operations.tasks import CancelTask
-from protocols.economy.task_terms import compute_time_price
-from protocols.forecast import copies
-from protocols.forecast.history import History, TaskStats
-from protocols.forecast.learner import Learner
 from protocols.genesis import PPM, Parameters
+from protocols.ledger.operations.operation import Offer
+from protocols.ledger.operations.tasks import CancelTask
+from protocols.ledger.task_terms import compute_time_price
+from protocols.tasks.forecast import copies
+from protocols.tasks.forecast.history import History, TaskStats
+from protocols.tasks.forecast.learner import Learner
+from protocols.tasks.quotes import RequestedTerms, Seller, Supply, make_quote
 
 RATE = NEW_HOME["agent", "price_per_run_second"]
 """The credits that one second of run time costs every seller."""

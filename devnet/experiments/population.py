@@ -18,8 +18,14 @@ from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
 from protocols.agents.plan import Failure, Output, Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
-from protocols.economy.model import TaskView
-from protocols.economy.operations.operation import (
+from protocols.genesis import (
+    Allotment,
+    Genesis,
+    Member,
+    Parameters,
+)
+from protocols.ledger.model import TaskView
+from protocols.ledger.operations.operation import (
     ITEMS_MAX,
     RECEIPT_KIND,
     STATEMENT_EPOCH,
@@ -30,14 +36,8 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
-from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.state import EconomyState
-from protocols.genesis import (
-    Allotment,
-    Genesis,
-    Member,
-    Parameters,
-)
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.state import EconomyState
 
 CREATED_MS = 1_700_000_000_000
 BATCH_MS = 100

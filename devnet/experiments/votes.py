@@ -17,7 +17,7 @@ from random import Random
 from typing import get_args
 
 from crdt.facts.votes import PPM, SEATS_MAX, AnswerForm, VoteTerms, Weights
-from protocols.votes.fold import Vote, count_votes
+from protocols.tasks.votes.fold import Vote, count_votes
 
 OPTIONS = 4
 QUESTIONS = 40

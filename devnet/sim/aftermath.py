@@ -22,28 +22,28 @@ from crdt.explain import Explanation
 from crdt.facts import AuctionBegan, AuctionEnded, DeliveryEnded, Fact, decode_fact, encode_fact
 from devnet.sim.rows import compare_rows
 from node.api.feeds import LEDGER_TOPICS, LedgerSource, Start
-from node.consensus.driver import to_batch
-from node.features.extras.auctions.descriptions import Known, describe, describe_summary
-from node.features.pooling.overview.tally import Tally
-from node.features.tasks.tasks.descriptions import describe_task
-from node.features.tasks.tasks.waits import Waits
+from node.extras.auctions.descriptions import Known, describe, describe_summary
 from node.ledger.opening import SCHEMA, write_rows
 from node.ledger.rows import CHAIN_START, CommitteeTip, LedgerError, Rows, get_kind
 from node.logger.lines import JsonLines
 from node.monitoring import fact_lines
 from node.monitoring.metrics import PlaceMeter
-from node.replication.blob_pins import Keeper
+from node.monitoring.overview.tally import Tally
+from node.network.replication.blob_pins import Keeper
+from node.pbft.driver import to_batch
 from node.schemas.facts import describe_fact
 from node.schemas.log import LogEntry, LogPage
-from protocols.anomalies.watch import Watch, count_owned
+from node.tasks.descriptions import describe_task
+from node.tasks.waits import Waits
 from protocols.auction.screening import Screening
-from protocols.committee import Committee
-from protocols.economy.auctions.rows import make_auction_row
-from protocols.economy.state import EconomyState
-from protocols.economy.tasks.rows import make_task_row
-from protocols.forecast.history import History
+from protocols.extras.anomalies.watch import Watch, count_owned
 from protocols.genesis import MAIN_COMMITTEE
+from protocols.ledger.auctions.rows import make_auction_row
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_rules.rows import make_task_row
+from protocols.pbft.committee import Committee
 from protocols.step import Executed
+from protocols.tasks.forecast.history import History
 
 LOOK_POSITIONS = 32
 """Anomaly reports are made, and rows are rendered as text, at every multiple of this log

@@ -10,8 +10,8 @@ from collections.abc import Callable, Iterable
 from msgspec import UNSET, UnsetType
 
 from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
-from protocols.economy.operations import operation as op
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.ledger.operations import operation as op
+from protocols.ledger.state import EconomyState, OrderedOperation
 
 SALT = bytes(32)
 

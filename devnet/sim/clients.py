@@ -13,7 +13,7 @@ from devnet.sim.foundation import CAPABILITY, VOTED, VOTES
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     RECEIPT_KIND,
     STATEMENT_EPOCH,
     AnyBody,
@@ -22,7 +22,7 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.submitter import RESEND_MS, Submitter, pack_submits
+from protocols.pbft.submitter import RESEND_MS, Submitter, pack_submits
 
 if TYPE_CHECKING:
     from devnet.sim.world import World

@@ -2,7 +2,7 @@
 
 Synced data survives a power loss. Of unsynced data nothing survives, except perhaps the first part
 of one write (a torn write). The vote log holds the member's consensus votes as rows, as
-`node/consensus/vote_log.py` does. The ledger is synced less often, so it may lag behind. It stores
+`node/pbft/vote_log.py` does. The ledger is synced less often, so it may lag behind. It stores
 executed batches, snapshots of the state, and the chunks of a state that is being fetched from
 peers, in the order of their arrival.
 """
@@ -12,10 +12,10 @@ from collections.abc import Mapping, Sequence
 from types import MappingProxyType
 
 from identity import schema
-from protocols.light import EpochEnd
+from protocols.ledger.proofs.light import EpochEnd
+from protocols.ledger.proofs.state_tree import StateTree, cut, hash_chunks
 from protocols.messages import GiveState, OfferState
 from protocols.pbft.state_server import give_chunks
-from protocols.state_tree import StateTree, cut, hash_chunks
 from protocols.step import (
     ChunkFetched,
     Executed,

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from crdt.facts import EpochBegan, Fact, Slashed
 from identity.certificate import Certificate
 from identity.errors import InvalidBytes
-from protocols.committee import Committee
+from protocols.pbft.committee import Committee
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,7 @@ import msgspec
 from identity import envelope, schema
 from identity.envelope import Context, Statement
 from identity.keys import PrivateKey
-from protocols.committee import Committee
+from protocols.pbft.committee import Committee
 
 JUMPS = (-100, -2, -1, 1, 2, 20, 1_000_000)
 CLOCK_JUMPS_MS = (-3_600_000, -60_000, 60_000, 3_600_000)

@@ -14,16 +14,16 @@ from crdt.facts import OfferedCapability
 from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.memo import SimKey
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.committee import Committee
-from protocols.economy.chain import CheckReceipt
-from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.semantics import FIRST
 from protocols.genesis import (
     Allotment,
     Genesis,
     Member,
     Parameters,
 )
+from protocols.ledger.chain import CheckReceipt
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.semantics import FIRST
+from protocols.pbft.committee import Committee
 
 CREATED_MS = 1_700_000_000_000
 BOND = 5_000

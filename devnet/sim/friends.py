@@ -16,17 +16,17 @@ from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
 from node.home import credits
 from node.home.credits import choose_credits
-from protocols.agents import returns
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
 from protocols.calls.tabs import Terms, read_cover
-from protocols.economy.operations.cells import Prepay
-from protocols.economy.operations.operation import AnyBody, Transfer
-from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.operations.tabs import ClaimTab, FundTab
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
 from protocols.genesis import Genesis, Member, derive_network_name
+from protocols.ledger import returns
+from protocols.ledger.operations.cells import Prepay
+from protocols.ledger.operations.operation import AnyBody, Transfer
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.operations.tabs import ClaimTab, FundTab
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
 
 HOUR_PRICE = 11_520
 """The credits for an hour of 32 cores, at the default price."""

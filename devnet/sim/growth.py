@@ -1,7 +1,7 @@
 """Simulates a network that forms further committees under load; each machine has one CPU core.
 
 Each committee runs the real rules, credits move between committees with real proofs, and every
-machine makes its decisions with `protocols/growth/`. Consensus and connections are not simulated:
+machine makes its decisions with `protocols/ledger/growth/`. Consensus and connections are not simulated:
 their CPU cost is in `Costs`. A machine spends time on every record of every log that it follows,
 and responds only when it has caught up.
 """
@@ -28,26 +28,26 @@ from crdt.facts import (
 from crdt.heads import get_head
 from devnet.sim.bare import make_batch
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
-from econode.jobs.feeder import TASKS_PER_REQUEST
-from econode.jobs.scheduler import AHEAD
+from econode.tasks.feeder import TASKS_PER_REQUEST
+from econode.tasks.scheduler import AHEAD
 from identity import cbor, envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.workload import Load, limit_slots
 from protocols.auction.commit_reveal import compute_bid_commitment, compute_work_commitment
-from protocols.committee import Committee
-from protocols.economy.members.committees import derive_founding
-from protocols.economy.operations import operation as op
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
-from protocols.economy.task_terms import compute_escrow
 from protocols.genesis import Allotment, Founding, Genesis, Member, Parameters
-from protocols.growth import buying
-from protocols.growth.consent import Consent, compute_allowance, has_joined
-from protocols.growth.forming import Founder
-from protocols.growth.load import Gauge, Report
-from protocols.growth.working import CommitteeChooser, plan_move
-from protocols.light import Bundle, encode_bundle, prove_items
+from protocols.ledger.growth import buying
+from protocols.ledger.growth.consent import Consent, compute_allowance, has_joined
+from protocols.ledger.growth.forming import Founder
+from protocols.ledger.growth.load import Gauge, Report
+from protocols.ledger.growth.working import CommitteeChooser, plan_move
+from protocols.ledger.members.committees import derive_founding
+from protocols.ledger.operations import operation as op
+from protocols.ledger.proofs.light import Bundle, encode_bundle, prove_items
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_terms import compute_escrow
+from protocols.pbft.committee import Committee
 
 MEMBERS = 4
 _TICK_MS, _LOOK_MS = 100, 1_000

@@ -34,7 +34,7 @@ from devnet.sim.promises import Promises
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.errors import InvalidBytes
-from protocols.economy.operations.operation import decode_operation
+from protocols.ledger.operations.operation import decode_operation
 from protocols.messages import (
     COMMIT_KIND,
     VIEW_CHANGE_KIND,

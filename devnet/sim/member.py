@@ -1,5 +1,5 @@
 """One member of a simulated committee: the program's real router and cores, driven as
-`node/consensus/driver.py` drives them, on a simulated clock and disk.
+`node/pbft/driver.py` drives them, on a simulated clock and disk.
 
 A core is the PBFT state machine of one committee. Each input returns a `Step`: rows to write to
 disk, messages to send once those are synced, and executed batches for the ledger.
@@ -18,7 +18,8 @@ from identity.certificate import Certificate
 from identity.errors import EconodeError, InvalidBytes
 from identity.keys import PrivateKey
 from protocols import router
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
+from protocols.ledger.requests import parse_request
 from protocols.messages import (
     BATCHES_MAX,
     CERTIFICATE_BYTES_MAX,
@@ -32,7 +33,6 @@ from protocols.messages import (
 )
 from protocols.pbft.core import Core
 from protocols.pbft.trail import Trail
-from protocols.requests import parse_request
 from protocols.router import Router, Seat, pack_votes
 from protocols.step import (
     Certified,
@@ -181,7 +181,7 @@ class Member:
             self.seat.set_clock_offset(skew_ms - self._timer_skew_ms)
 
     def read_timer_ms(self) -> int:
-        """The monotonic time for timers, as in `node/consensus/driver.py`: the clock's reading when
+        """The monotonic time for timers, as in `node/pbft/driver.py`: the clock's reading when
         the process started, plus the time since.
         """
         return self.world.start_ms + self.world.now_ms + self._timer_skew_ms

@@ -15,13 +15,13 @@ from crdt.facts import EpochBegan
 from devnet.sim.clients import Client
 from devnet.sim.plan import Change
 from identity.errors import EconodeError, InvalidBytes
-from protocols import light
-from protocols.economy.operations.members import TakePlace, VoteMember
-from protocols.economy.operations.operation import Accuse, AnyBody, JoinCommittee, LeaveCommittee
-from protocols.economy.semantics import FIRST
+from protocols.ledger.operations.members import TakePlace, VoteMember
+from protocols.ledger.operations.operation import Accuse, AnyBody, JoinCommittee, LeaveCommittee
+from protocols.ledger.proofs import light
+from protocols.ledger.semantics import FIRST
 from protocols.pbft.evidence import check_equivocation, read_epoch
+from protocols.pbft.submitter import RESEND_MS, pack_submits
 from protocols.step import Equivocation
-from protocols.submitter import RESEND_MS, pack_submits
 
 if TYPE_CHECKING:
     from devnet.sim.member import Member

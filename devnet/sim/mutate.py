@@ -19,7 +19,6 @@ from identity.certificate import Certificate
 from identity.envelope import Context, Statement
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from protocols.committee import Committee
 from protocols.messages import (
     COMMIT_KIND,
     NEW_VIEW_KIND,
@@ -46,6 +45,7 @@ from protocols.messages import (
     Votes,
     compute_batch_digest,
 )
+from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
 
 BYTES_MAX = 1 << 20

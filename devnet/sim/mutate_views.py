@@ -17,7 +17,6 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import PrivateKey
-from protocols.committee import Committee
 from protocols.messages import (
     CHECKPOINT_KIND,
     NEW_VIEW_KIND,
@@ -36,6 +35,7 @@ from protocols.messages import (
     ViewChange,
     compute_batch_digest,
 )
+from protocols.pbft.committee import Committee
 from protocols.pbft.new_view import compute_proposals
 
 BYTES_MAX = 1 << 20

@@ -12,7 +12,7 @@ from typing import Literal, get_args
 
 import msgspec
 
-from protocols.committee import compute_faults
+from protocols.pbft.committee import compute_faults
 
 FaultKind = Literal[
     "power_loss",

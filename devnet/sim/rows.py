@@ -11,9 +11,9 @@ from typing import Any
 from crdt import auctions, tasks
 from crdt.auctions import AuctionRow
 from crdt.tasks import TaskRow
-from protocols.economy.auctions.rows import make_auction_row
-from protocols.economy.state import EconomyState
-from protocols.economy.tasks.rows import make_task_row
+from protocols.ledger.auctions.rows import make_auction_row
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_rules.rows import make_task_row
 
 PAST = frozenset({"reason", "grade"})
 """Fields of a task's row that describe earlier rounds (attempts), which the state has forgotten."""
@@ -104,7 +104,7 @@ def _list_differing[Row: (TaskRow, AuctionRow)](
 
 def _list_untold(mine: TaskRow, theirs: TaskRow) -> frozenset[str]:
     """The fields in which a task's row from the log (`mine`) may differ from its row from the state
-    (`theirs`); see `protocols/economy/tasks/rows.py`.
+    (`theirs`); see `protocols/ledger/task_rules/rows.py`.
     """
     if theirs.state == "opened":
         # The task waits for an auction, perhaps after a failed round. The log's row then still
@@ -122,7 +122,7 @@ def _split(scores: bytes) -> list[bytes]:
 
 def _list_unsold(theirs: Any) -> frozenset[str]:
     """The fields of an auction's row that only the log can give, and not the state
-    (`protocols/economy/auctions/rows.py`).
+    (`protocols/ledger/auctions/rows.py`).
     """
     if theirs.state == "delivering":
         return DELIVERING

@@ -24,8 +24,8 @@ from devnet.sim.run import map_in_processes
 from devnet.sim.world import World
 from identity.errors import EconodeError
 from node.text.files import explain_json
-from protocols.committee import Committee, compute_faults
 from protocols.pbft import core, view_change
+from protocols.pbft.committee import Committee, compute_faults
 
 SIZES = (4, 4, 4, 5, 6, 7, 10)
 """Committee sizes of generated scenarios if none was requested."""

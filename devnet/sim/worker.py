@@ -11,10 +11,10 @@ from devnet.sim.foundation import CAPABILITY, VOTED, VOTES
 from protocols.agents.answering import list_answering
 from protocols.agents.plan import Findings, Output, Planner, list_work, plan_offer
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.ledger.operations.operation import AnyBody, Operation
 from protocols.pbft.pool import Request
+from protocols.pbft.submitter import RESEND_MS, Submitter, pack_submits
 from protocols.step import Send
-from protocols.submitter import RESEND_MS, Submitter, pack_submits
 
 if TYPE_CHECKING:
     from devnet.sim.member import Member

@@ -29,8 +29,8 @@ from devnet.sim.network import Network
 from devnet.sim.plan import Plan
 from devnet.sim.worker import Worker
 from protocols import router
-from protocols.committee import Committee
 from protocols.messages import Hop
+from protocols.pbft.committee import Committee
 
 CLIENT_ID = 1_000
 """Process ids from this one on belong to clients."""

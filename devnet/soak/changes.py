@@ -10,9 +10,9 @@ from devnet.soak.chores import Chore
 from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from node.client.client import NodeClient
-from node.features.joining.seats.routes import ADMIT
-from node.features.joining.seats.schemas import Admission
 from node.machine.installation import make_command
+from node.membership.seats.routes import ADMIT
+from node.membership.seats.schemas import Admission
 from node.problem import Problem
 
 SECOND = "work"

@@ -18,7 +18,7 @@ from node.client.client import NodeClient
 from node.problem import Problem
 from node.schemas.service import Task, TaskRequest
 from node.schemas.task_options import PLAIN, TaskOptions
-from protocols.economy.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
+from protocols.ledger.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
 
 Chore = Callable[[Town, random.Random], None]
 

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from devnet.bench.jobs.owners import Owners
 from devnet.bench.jobs.sites import Loopback
-from protocols.agents.attendance import STEADY_MS
-from protocols.committee import BYZANTINE_MEMBERS_MIN
+from protocols.membership.attendance import STEADY_MS
+from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
 _DAY_S = STEADY_MS // 1000 + 60
 """A day, and a margin."""

@@ -15,7 +15,7 @@ from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from econode.node import Node as Connected
 from node.client.http import explain
-from node.features.extras.actors.schemas import ActorOrder
+from node.extras.actors.schemas import ActorOrder
 
 COUNTERS = 50
 SECONDS = DURATION_MS // 1_000

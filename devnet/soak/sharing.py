@@ -14,7 +14,7 @@ from devnet.soak.town import END_BYTES, Node, Town
 from econode.outcomes import Done
 from node.client.client import NodeClient
 from node.client.http import explain
-from node.features.extras.polls.routes import SHOW as SHOW_POLL
+from node.extras.polls.routes import SHOW as SHOW_POLL
 from node.problem import Problem
 
 _SPACE = "soak"

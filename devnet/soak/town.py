@@ -26,8 +26,8 @@ from node.home.config_file import render_table
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
-from protocols.committee import BYZANTINE_MEMBERS_MIN
 from protocols.genesis import Genesis
+from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 
 FOUNDERS = 5
 """The nodes besides the first. They found the second committee."""

@@ -14,7 +14,7 @@ from devnet.soak.chores import Chore
 from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from node.client.client import NodeClient
-from node.features.extras.auctions.schemas import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
+from node.extras.auctions.schemas import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
 from node.problem import Problem
 
 LIMIT = 2_000

@@ -17,11 +17,11 @@ from crdt.facts.tasks import Ppm
 from crdt.facts.tasks import Score as Points
 from crdt.log import Entry
 from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, Positive, Salt, TimeMs
-from protocols.archive import CertificateBytes, StatementBytes
 from protocols.auction import commit_reveal
 from protocols.auction.mechanisms import Award, Bid, award_forward, award_reverse
-from protocols.economy.auction_model import compute_auction_id
-from protocols.economy.model import compute_task_id
+from protocols.ledger.auction_model import compute_auction_id
+from protocols.ledger.model import compute_task_id
+from protocols.ledger.proofs.archive import CertificateBytes, StatementBytes
 from protocols.messages import QUORUM_MAX, VIEW_CHANGE_BYTES_MAX
 
 CASE_BYTES_MAX = 1 << 20

@@ -20,32 +20,32 @@ from crdt.items import AnyItem
 from crdt.reputation import ReputationRow
 from devnet.vectors.fixtures.kinds import FORMER_RULES, describe, list_kinds
 from devnet.vectors.fixtures.sample import U63_MAX
-from protocols.archive import AnyRecord
+from protocols.agents.ranking.reports import Reports
 from protocols.auction.result_file import ResultFile
-from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
 from protocols.calls.listing import SellerListing
 from protocols.calls.messages import CallMessage
-from protocols.economy.members.committees import FormedGenesis
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.statefile import LoneTask, StateRecord
-from protocols.economy.statefile_tables import Profile
-from protocols.evidence import EvidenceFile
-from protocols.files.messages import FileMessage
 from protocols.genesis import Genesis
-from protocols.invitation import Invitation
-from protocols.light import Bundle
-from protocols.light_state import StateBundle
-from protocols.machines.messages import MachineMessage
+from protocols.ledger.briefs.content import Brief, HistoryPage, MemberAnswer
+from protocols.ledger.evidence import EvidenceFile
+from protocols.ledger.members.committees import FormedGenesis
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.proofs.archive import AnyRecord
+from protocols.ledger.proofs.light import Bundle
+from protocols.ledger.proofs.light_state import StateBundle
+from protocols.ledger.statefile import LoneTask, StateRecord
+from protocols.ledger.statefile_tables import Profile
+from protocols.ledger.successor.proof import SuccessorOffer
+from protocols.membership.invitation import Invitation
+from protocols.membership.machines.messages import MachineMessage
 from protocols.memory.messages import SpaceMessage
 from protocols.memory.notes import Body
 from protocols.memory.roster import Roster
-from protocols.presence import KIND as PRESENCE_KIND
-from protocols.presence import Presence
-from protocols.ranking.reports import Reports
-from protocols.rendezvous import JoinReply
+from protocols.network.presence import KIND as PRESENCE_KIND
+from protocols.network.presence import Presence
+from protocols.network.rendezvous import JoinReply
 from protocols.router import AnyHop
-from protocols.successor.proof import SuccessorOffer
-from protocols.task_logs import RunReport
+from protocols.tasks.files.messages import FileMessage
+from protocols.tasks.task_logs import RunReport
 
 TARGET = Path(__file__).resolve().parents[2] / "docs" / "spec" / "protocol.cddl"
 LINE_MAX = 96

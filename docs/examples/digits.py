@@ -59,7 +59,7 @@ def look(agent, lines):
 def vote(rows, weights):
     """The digits that all rows give together, a task for each batch."""
     from crdt.facts.votes import PPM, AnswerForm, VoteTerms
-    from protocols.votes.fold import Vote, count_votes
+    from protocols.tasks.votes.fold import Vote, count_votes
 
     found = []
     for start in range(0, len(rows[0]), BATCH):

@@ -365,7 +365,7 @@ class Caller:
 
 def name_hirer() -> dict[str, str]:
     """The header that names the sold run on whose behalf the caller orders work, if any."""
-    runs = sys.modules.get("econode.selling.runs")  # only a program that sells has loaded it
+    runs = sys.modules.get("econode.agents.runs")  # only a program that sells has loaded it
     if runs is not None and (run := runs.find_control()) and run.hirer:
         return {runs.HIRER_HEADER: run.hirer}
     return {}

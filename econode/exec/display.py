@@ -13,8 +13,8 @@ from typing import Any
 
 from econode.exec.describe.interfaces import word_text
 from econode.exec.describe.option import Interface
+from econode.exec.formats.messages import STDERR, STDOUT, PhaseKind, Progress
 from econode.exec.summary import Summary
-from econode.formats.commands.messages import STDERR, STDOUT, PhaseKind, Progress
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.json_text import make_printable

@@ -25,8 +25,8 @@ from econode.exec.describe.interfaces import (
 )
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
+from econode.exec.formats.steps import IDLE_SECONDS_MAX
 from econode.exec.summary import Summary
-from econode.formats.commands.steps import IDLE_SECONDS_MAX
 from econode.node import Node
 from econode.problem import Problem
 

@@ -22,7 +22,7 @@ from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
 from econode.exec.program_display import ProgramDisplay, open_caller
-from econode.pool.termination import start_thread
+from econode.functions.termination import start_thread
 
 _ENDING_SIGNALS = (signal.SIGHUP, signal.SIGINT, signal.SIGQUIT, signal.SIGTERM, signal.SIGKILL)
 _RETRY_SECONDS = 0.1

@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Any
 from econode.exec import routes as job_routes
 from econode.exec.describe.options import Options
 from econode.exec.display import shorten
+from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.sending.consent import Consent
 from econode.exec.link import Link
 from econode.exec.place.auction import Auction, Ranking, Ties
 from econode.exec.place.probes import Probes
-from econode.folders.consent import Consent
-from econode.folders.history import History, locate_history
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.jobs import (
@@ -31,7 +31,7 @@ from econode.text.json_text import make_printable, name_command
 from econode.text.wording import flag
 
 if TYPE_CHECKING:
-    from econode.folders.project import Project
+    from econode.exec.folders.project import Project
 
 _DECLINED = ("not-confirmed", "unsent-variable")
 
@@ -70,7 +70,7 @@ class OpenJob:
             project.close()
 
     def open_project(self, root: bytes) -> "Project":
-        from econode.folders.project import Project  # slow to import
+        from econode.exec.folders.project import Project  # slow to import
 
         if root not in self._projects:
             folder = os.fsdecode(root)

@@ -18,11 +18,11 @@ from econode.client.transport import finish
 from econode.errors import Error
 from econode.exec import routes
 from econode.exec.display import Display
+from econode.exec.formats import messages
 from econode.exec.routes import TRUSTED
-from econode.formats.commands import messages
 from econode.formats.direct_packs import SUBPROTOCOL
-from econode.pool.remote.line import Ending, Line
-from econode.pool.remote.runs import PackRequests, Request
+from econode.functions.remote.line import Ending, Line
+from econode.functions.remote.runs import PackRequests, Request
 from econode.problem import InvalidBytes, Problem
 from econode.schemas.jobs import JobShown
 from econode.text.peer_names import format_peer_name, name_peer

@@ -6,7 +6,7 @@ from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
-from econode.folders.scope import is_within
+from econode.exec.folders.scope import is_within
 from econode.text.quantities import format_count
 from econode.text.wording import Message, Text, flag, join
 

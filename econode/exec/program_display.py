@@ -10,8 +10,8 @@ from econode.client.plain_transport import PlainTransport
 from econode.client.transport import Blocking, finish
 from econode.exec.describe.option import Interface
 from econode.exec.display import Display
+from econode.exec.formats.messages import STDERR
 from econode.exec.link import explain
-from econode.formats.commands.messages import STDERR
 from econode.problem import Problem
 from econode.text.json_text import make_printable
 from econode.text.wording import flag

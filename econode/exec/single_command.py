@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.exec.describe.option import Interface
+from econode.exec.formats.queue_messages import Withdraw, Withdrawn
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo
@@ -25,7 +26,6 @@ from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.foreground import attend
 from econode.exec.run.purchase import Purchase, buy, upload
 from econode.exec.run.standard_input import forward_input
-from econode.formats.commands.queue_messages import Withdraw, Withdrawn
 from econode.problem import Problem
 
 if TYPE_CHECKING:

@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from econode.exec.describe.completion import complete_options
 from econode.exec.describe.options import Options
+from econode.exec.folders.sending.consent import Consent
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
-from econode.folders.consent import Consent
 
 if TYPE_CHECKING:
     from econode.exec.own_machine import OwnMachine

@@ -11,12 +11,12 @@ from itertools import compress
 from typing import Protocol, TypeVar
 
 from econode.exec.display import Display, Meter
-from econode.folders.chunking import batch_keys, choose_enclosed, cut_bytes
-from econode.folders.history import History
-from econode.folders.project import LocalChunks
-from econode.formats.commands import manifest, messages
-from econode.formats.commands.manifest import Entry, Kind, count_bytes, make_key
-from econode.formats.commands.messages import Chunks, Done, Get, Lacking, Offer
+from econode.exec.folders.chunking import batch_keys, choose_enclosed, cut_bytes
+from econode.exec.folders.history import History
+from econode.exec.folders.project import LocalChunks
+from econode.exec.formats import manifest, messages
+from econode.exec.formats.manifest import Entry, Kind, count_bytes, make_key
+from econode.exec.formats.messages import Chunks, Done, Get, Lacking, Offer
 from econode.problem import InvalidBytes, Problem
 
 _T = TypeVar("_T")

@@ -14,12 +14,12 @@ from a2a.utils.constants import AGENT_CARD_WELL_KNOWN_PATH
 from a2a.utils.errors import ContentTypeNotSupportedError, InvalidParamsError
 from anyio.from_thread import start_blocking_portal
 
+from econode.agents.call_line import CALL
+from econode.agents.calling import MESSAGE_CHARS_MAX, RunFailed, make_timeout_failure
+from econode.agents.runs import Control, get_control
+from econode.agents.serving import CannotServe
 from econode.client.authorities import make_context
 from econode.gateways import a2a_agent_forms as forms
-from econode.selling.call_line import CALL
-from econode.selling.calling import MESSAGE_CHARS_MAX, RunFailed, make_timeout_failure
-from econode.selling.runs import Control, get_control
-from econode.selling.serving import CannotServe
 
 TOKEN_VARIABLE = "ECONODE_A2A_TOKEN"
 _CONNECT_SECONDS = 30.0

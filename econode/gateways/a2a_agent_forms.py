@@ -9,10 +9,10 @@ from a2a.types import a2a_pb2 as a2a
 from google.protobuf.json_format import ParseDict, SerializeToJsonError
 from google.protobuf.struct_pb2 import Value
 
+from econode.agents.calling import RunFailed, make_output_failure
 from econode.formats.json_values import MARK, decode_value, is_value
 from econode.gateways.a2a_forms import BYTES, JSON, encode_parts
 from econode.gateways.json_limits import DEPTH_MAX, read_value
-from econode.selling.calling import RunFailed, make_output_failure
 
 BINDINGS = ["JSONRPC", "HTTP+JSON"]
 _NAME_CHARS = 64

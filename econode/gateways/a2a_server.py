@@ -44,6 +44,7 @@ from starlette.routing import Route
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
 from econode import responses
+from econode.agents.serving import INPUT_BYTES_MAX
 from econode.async_node import AsyncNode, Document
 from econode.connection import Connection
 from econode.errors import Error, Refused
@@ -61,7 +62,6 @@ from econode.gateways.a2a_forms import (
     read_states,
 )
 from econode.gateways.a2a_tasks import TaskBook
-from econode.selling.serving import INPUT_BYTES_MAX
 from econode.work import FINAL_STATES
 
 logger = logging.getLogger("econode.a2a")

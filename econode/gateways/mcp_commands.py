@@ -37,13 +37,13 @@ from econode.exec.describe.interfaces import (
 )
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
+from econode.exec.formats.steps import IDLE_SECONDS
 from econode.exec.handover import (
     encode_start,
     make_job_request,
     make_step_request,
 )
 from econode.exec.summary import Summary
-from econode.formats.commands.steps import IDLE_SECONDS
 from econode.gateways.mcp_command_results import CommandResult, Transcript, describe
 from econode.gateways.mcp_workspaces import NEW, Lineage, Workspaces
 from econode.problem import Problem

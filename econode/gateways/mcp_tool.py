@@ -24,10 +24,10 @@ from mcp import (
 from mcp.client.streamable_http import streamable_http_client
 from mcp_types import INVALID_PARAMS, CallToolResult, TextContent, Tool
 
+from econode.agents import runs
+from econode.agents.calling import classify_message, make_timeout_failure
+from econode.agents.serving import CannotServe, RunFailed
 from econode.gateways.mcp_tool_forms import encode_result, make_specification, parse_arguments
-from econode.selling import runs
-from econode.selling.calling import classify_message, make_timeout_failure
-from econode.selling.serving import CannotServe, RunFailed
 
 _START_SECONDS = 300.0
 """The timeout of each request but a call. A server's first start may install it."""

@@ -15,10 +15,10 @@ from typing import Any
 from mcp_types import AudioContent, CallToolResult, ContentBlock, ImageContent, TextContent, Tool
 from pydantic_core import from_json
 
+from econode.agents.serving import RunFailed
 from econode.formats.json_values import decode_value, encode_json, encode_value
 from econode.formats.schema_line import Specified, join_specification
 from econode.plain_text import decode, to_utf8
-from econode.selling.serving import RunFailed
 
 _SPECIFICATION_CHARS = 16_384
 """The longest specification that a node accepts."""

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 
-from econode.formats.commands.manifest import list_parents
+from econode.exec.formats.manifest import list_parents
 from econode.project.build_state import is_build_state
 from econode.project.saved_models import is_model
 from econode.text.patterns import compile_later

@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Mapping
 from functools import cache
 from itertools import islice
 
-from econode.formats.commands.manifest import list_parents
+from econode.exec.formats.manifest import list_parents
 from econode.project.filtering import ENVIRONMENT_NAMES, PYTHON_MARKS
 from econode.text.patterns import compile_later
 

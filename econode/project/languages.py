@@ -9,7 +9,7 @@ import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import NamedTuple
 
-from econode.formats.commands.container_paths import HOME
+from econode.exec.formats.container_paths import HOME
 from econode.plain_text import decode
 
 _CRATES_IO = "registry+https://github.com/rust-lang/crates.io-index"

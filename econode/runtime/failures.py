@@ -5,7 +5,7 @@ result without a sign. So its reply lists the failures, each as a kind and a nam
 decides whether they would have succeeded on its own machine.
 
 The seller's node watches the system calls of all the sandbox's processes, and reports the failing
-ones through a pipe (`node/native/access_watch.py`). A report is a kind, a space, a path and a zero
+ones through a pipe (`node/sandbox/access_watch.py`). A report is a kind, a space, a path and a zero
 byte. Paths in or next to the working folder are relative to it.
 """
 

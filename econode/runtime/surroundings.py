@@ -535,7 +535,7 @@ def _is_during_import(folder: str = "packages/") -> bool:
             return True
         if frame.f_globals.get("__name__") in (
             "econode.runtime.job",
-            "econode.pool.local.own_worker",
+            "econode.functions.local.own_worker",
         ):
             return False
         frame = frame.f_back

@@ -24,10 +24,10 @@ from crdt import facts
 from identity.errors import InvalidSeal
 from identity.keys import PrivateKey
 from identity.sealing import agree, seal_result
+from node.agents.capabilities import LEASE_SECONDS, Offers
 from node.agents.contexts import make_context
 from node.agents.findings import Finder, refuse_unreadable
 from node.agents.lagging import REVEALS, is_close_behind
-from node.agents.offers import LEASE_SECONDS, Offers
 from node.agents.outputs import Outputs
 from node.agents.pack_runs import run_pack
 from node.agents.pricing.bids import OwnBids
@@ -35,13 +35,13 @@ from node.agents.recall import find_committed_result
 from node.agents.runs import Runs
 from node.agents.silent_auctions import SilentAuctions
 from node.agents.spot_checks import SpotChecker
-from node.consensus.listeners import Woken
+from node.agents.work.executor import Failed
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
+from node.network.replication.blob_store import StoreFull
+from node.network.replication.blobs import BlobUnavailable
+from node.pbft.listeners import Woken
 from node.place import Place
-from node.replication.blob_store import StoreFull
-from node.replication.blobs import BlobUnavailable
-from node.work.executor import Failed
 from protocols.agents.answering import select_offerable
 from protocols.agents.plan import (
     Failure,
@@ -57,9 +57,9 @@ from protocols.agents.plan import (
 )
 from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
-from protocols.economy.tasks.strikes import drop_struck
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
+from protocols.ledger.task_rules.strikes import drop_struck
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")

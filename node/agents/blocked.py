@@ -1,8 +1,8 @@
 """Finds the sellers that may take no more tasks, since buyers have not answered their results."""
 
 from identity.keys import compute_peer_id
-from protocols.economy.books import Books
-from protocols.economy.task_terms import compute_accept_ms
+from protocols.ledger.books import Books
+from protocols.ledger.task_terms import compute_accept_ms
 
 USUAL_ANSWER_MS = 5_000
 """A busy buyer answers within this time, so a younger result blocks nobody for long."""

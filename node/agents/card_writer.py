@@ -14,10 +14,10 @@ from crdt.directory import Place
 from crdt.facts import Offered, OfferedCapability
 from crdt.items import Card, Data
 from node.agents.specifications import SPECIFICATIONS, encode_specifications
-from node.consensus.driver import read_clock_ms
 from node.home.capability import CapabilitySpec
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
+from node.pbft.driver import read_clock_ms
 from node.place import NodeContext
 from protocols.agents.price_list import ASKS, PRICES, encode_prices
 from protocols.agents.strategies import Costs

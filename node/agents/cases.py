@@ -14,7 +14,7 @@ from identity import schema
 from node.ledger.history import read_checked_tasks, read_task_facts
 from node.place import Place
 from node.problem import Problem
-from protocols.briefs.messages import PAYLOAD_BYTES_MAX
+from protocols.ledger.briefs.messages import PAYLOAD_BYTES_MAX
 
 CANDIDATES_MAX = 16
 """The number of a committee's newest checked tasks that are considered for a trial."""

@@ -7,11 +7,11 @@ deposit.
 """
 
 from node.place import Place
-from protocols.economy.model import Task
-from protocols.economy.operations.auctions import CommitAuctionBid
-from protocols.economy.operations.operation import CommitBids, CommitWork
-from protocols.economy.operations.variables import CommitReport
-from protocols.economy.operations.votes import SealAnswers
+from protocols.ledger.model import Task
+from protocols.ledger.operations.auctions import CommitAuctionBid
+from protocols.ledger.operations.operation import CommitBids, CommitWork
+from protocols.ledger.operations.variables import CommitReport
+from protocols.ledger.operations.votes import SealAnswers
 
 _COMMITS = (CommitBids, CommitWork, SealAnswers, CommitAuctionBid, CommitReport)
 

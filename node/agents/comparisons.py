@@ -17,16 +17,16 @@ import trio
 from crdt.facts.tasks import TOLERANCE_ONE
 from econode.formats.pack_format import OUTPUT, InvalidPack, ItemResult, decode_results
 from identity.errors import InvalidSeal
+from node.agents.work.closeness import find_difference
+from node.agents.work.patience import compute_left_s
+from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
-from node.replication.blobs import BlobUnavailable
-from node.work.closeness import find_difference
-from node.work.patience import compute_left_s
 from protocols.agents.spot import Finding, choose_item_to_prove
-from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
-from protocols.economy.operations.operation import BLOB_BYTES_MAX
-from protocols.economy.sampling import Check, is_contradiction
-from protocols.economy.tasks.tolerance import list_pending_checks
+from protocols.ledger.checking.tolerance import list_dissents
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX
+from protocols.ledger.sampling import Check, is_contradiction
+from protocols.ledger.task_rules.tolerance import list_pending_checks
 
 _TRANSFER_TIME_DIVISOR = 3
 """One download or upload may take a third of the time that remains until the deadline.

@@ -10,16 +10,16 @@ from functools import partial
 from pathlib import Path
 
 from crdt.facts.tasks import FileRef
+from econode.agents.calling import RunFailed
 from econode.formats.file_list import NamedFile
-from econode.selling.calling import RunFailed
 from identity.errors import EconodeError, InvalidSeal
 from identity.file_sealing import make_result_head
 from identity.sealing import HEAD_BYTES
+from node.agents.work.context import NO_FILE, NO_TASK, RunContext
+from node.agents.work.patience import may_report_failure
 from node.place import Place
 from node.services.files import FileReplicator, Files
-from node.work.context import NO_FILE, NO_TASK, RunContext
-from node.work.patience import may_report_failure
-from protocols.economy.model import Duty, Task
+from protocols.ledger.model import Duty, Task
 
 
 def make_context(place: Place, duty: Duty) -> RunContext:

@@ -10,8 +10,8 @@ from collections.abc import Sequence
 import trio
 
 from node.agents.agent import Agent
+from node.agents.capabilities import Offers, is_involved
 from node.agents.commitments import count_commitments
-from node.agents.offers import Offers, is_involved
 from node.logger.lines import about
 from node.place import Place
 

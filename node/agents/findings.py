@@ -22,17 +22,17 @@ from identity.errors import InvalidSeal
 from identity.sealing import unseal
 from node.agents.contexts import make_context
 from node.agents.runs import Runs
+from node.agents.work.executor import Failed
+from node.agents.work.judging import run_judge
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
+from node.network.replication.blob_store import StoreFull
+from node.network.replication.blobs import BlobUnavailable
+from node.network.replication.file_transfers import FileUnavailable
+from node.network.replication.receipts import NotHeld
 from node.place import Place
-from node.replication.blob_store import StoreFull
-from node.replication.blobs import BlobUnavailable
-from node.replication.file_transfers import FileUnavailable
-from node.replication.receipts import NotHeld
 from node.services.deliveries import Deliveries
 from node.services.files import FileReplicator
-from node.work.executor import Failed
-from node.work.judging import run_judge
 from protocols.agents.answering import list_answering
 from protocols.agents.plan import (
     Failure,
@@ -41,12 +41,12 @@ from protocols.agents.plan import (
     Output,
     list_judging,
 )
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.tasks import Heartbeat
-from protocols.economy.state import EconomyState
-from protocols.economy.tasks.sealed import UNREADABLE
-from protocols.votes.answers import InvalidAnswers, read_output
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.tasks import Heartbeat
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_rules.sealed import UNREADABLE
+from protocols.tasks.votes.answers import InvalidAnswers, read_output
 
 logger = logging.getLogger("econode.agent")
 

@@ -18,11 +18,11 @@ from node.problem import Problem
 from node.schemas.needs import format_resources
 from node.services.avoided import suggest_unavoiding
 from node.services.orders import require_rules
-from protocols.briefs.content import SELLERS_MAX
-from protocols.economy.books import Books
-from protocols.economy.checking import read_checking
-from protocols.economy.tasks.room import count_eligible, has_panel, requires_member_checks
-from protocols.named_rules import SINCE
+from protocols.ledger.books import Books
+from protocols.ledger.briefs.content import SELLERS_MAX
+from protocols.ledger.checking import read_checking
+from protocols.ledger.named_rules import SINCE
+from protocols.ledger.task_rules.room import count_eligible, has_panel, requires_member_checks
 
 _UNPAID = "nothing was paid"
 _LABELS_SHOWN = 12

@@ -6,11 +6,11 @@ fined, and in a busy network a slow node is a batch or two behind for seconds on
 """
 
 from node.place import Place
-from protocols.economy.operations.auctions import RevealAuctionBid
-from protocols.economy.operations.operation import RevealBids, RevealWork
-from protocols.economy.operations.samples import OpenRechecks, OpenSamples
-from protocols.economy.operations.tasks import RevealScores
-from protocols.economy.operations.votes import OpenAnswers
+from protocols.ledger.operations.auctions import RevealAuctionBid
+from protocols.ledger.operations.operation import RevealBids, RevealWork
+from protocols.ledger.operations.samples import OpenRechecks, OpenSamples
+from protocols.ledger.operations.tasks import RevealScores
+from protocols.ledger.operations.votes import OpenAnswers
 
 REVEALS = (
     RevealBids,

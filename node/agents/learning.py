@@ -18,11 +18,11 @@ from crdt.facts import (
     VerifiersDrawn,
     WorkCommitted,
 )
-from node.agents.offers import Offers
-from node.consensus.listeners import Woken
+from node.agents.capabilities import Offers
+from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.bounded import put_newest
-from protocols.economy.model import Task
+from protocols.ledger.model import Task
 from protocols.step import Executed
 
 REVISION_INTERVAL_MS = 10_000

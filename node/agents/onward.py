@@ -13,7 +13,7 @@ import trio
 from identity.errors import EconodeError
 from node.logger.lines import about
 from node.place import Place
-from protocols.economy.operations.operation import Transfer
+from protocols.ledger.operations.operation import Transfer
 
 logger = logging.getLogger("econode.onward")
 

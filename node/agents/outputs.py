@@ -10,8 +10,8 @@ from dataclasses import dataclass, field
 
 import trio
 
-from node.replication.async_blob_store import SMALL_BYTES, AsyncBlobStore
-from node.replication.blob_store import StoreFull
+from node.network.replication.async_blob_store import SMALL_BYTES, AsyncBlobStore
+from node.network.replication.blob_store import StoreFull
 
 GATHER_SECONDS_MAX = 0.04
 """The longest time that an output waits for other runs' outputs, to be stored with them."""

@@ -18,13 +18,13 @@ from econode.formats.pack_format import (
     decode_items,
     decode_results,
 )
-from node.replication.async_blob_store import AsyncBlobStore
-from node.replication.blob_store import BlobAbsent
-from node.work.context import NO_TASK, RunContext
-from node.work.executor import Executor, Failed, Reason, convert_failure
-from protocols.agents.packs import encode_pack_output
+from node.agents.work.context import NO_TASK, RunContext
+from node.agents.work.executor import Executor, Failed, Reason, convert_failure
+from node.network.replication.async_blob_store import AsyncBlobStore
+from node.network.replication.blob_store import BlobAbsent
 from protocols.agents.plan import Output, Planner
-from protocols.economy.model import Duty
+from protocols.ledger.model import Duty
+from protocols.tasks.packs import encode_pack_output
 
 NOT_A_PACK = "InvalidPack"
 """The rejection code for an input that is not a pack with the task's number of items."""

@@ -11,19 +11,19 @@ from math import inf
 
 import trio
 
-from node.logger.lines import about
-from node.monitoring.spans import TellRun
-from node.place import Place
-from node.work.executor import ExecutorClosed
-from node.work.patience import (
+from node.agents.work.executor import ExecutorClosed
+from node.agents.work.patience import (
     compute_left_s,
     compute_retry_window_s,
     may_report_failure,
     move_on_when_due,
     repeat,
 )
+from node.logger.lines import about
+from node.monitoring.spans import TellRun
+from node.place import Place
 from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
+from protocols.ledger.model import Duty
 
 logger = logging.getLogger("econode.agent")
 

@@ -13,20 +13,20 @@ from functools import lru_cache
 import trio
 
 from crdt.items import Data
-from econode.offering import SAMPLE
+from econode.agents.offering import SAMPLE
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.context import RunContext
+from node.agents.work.executor import Completed, ExecutorClosed
 from node.home.capability import make_spec
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
 from node.text.differences import format_digest
-from node.work.context import RunContext
-from node.work.executor import Completed, ExecutorClosed
 from protocols.agents.samples import SAMPLES, Sample, decode_samples, encode_samples
-from protocols.economy.checking import WAYS
+from protocols.ledger.checking import WAYS
 
 logger = logging.getLogger("econode.agent")
 

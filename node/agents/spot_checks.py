@@ -33,17 +33,17 @@ from node.agents.comparisons import Comparer
 from node.agents.contexts import make_context
 from node.agents.findings import refuse_unreadable
 from node.agents.runs import Runs
+from node.agents.work.executor import Failed
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
+from node.network.replication.blob_store import StoreFull
+from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
-from node.replication.blob_store import StoreFull
-from node.replication.blobs import BlobUnavailable
-from node.work.executor import Failed
-from protocols.agents.packs import list_leaves
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
-from protocols.economy.model import Duty, Task
-from protocols.economy.tasks.spot import make_claimed_leaf
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.task_rules.spot import make_claimed_leaf
+from protocols.tasks.packs import list_leaves
 
 logger = logging.getLogger("econode.agent")
 

@@ -17,7 +17,10 @@ from identity.errors import InvalidBytes
 from node.place import Place
 from node.problem import Problem
 from protocols.agents.price_list import ASKS, PRICES, decode_prices
-from protocols.agents.quotes import (
+from protocols.agents.strategies import Cost, Costs
+from protocols.ledger.checking import WAYS
+from protocols.ledger.state import EconomyState
+from protocols.tasks.quotes import (
     Quote,
     RequestedTerms,
     Seller,
@@ -26,9 +29,6 @@ from protocols.agents.quotes import (
     check_ceiling,
     make_affordable_quote,
 )
-from protocols.agents.strategies import Cost, Costs
-from protocols.economy.checking import WAYS
-from protocols.economy.state import EconomyState
 
 RECENT_MAX = 20
 """The number of recent awards whose prices are read."""

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 import trio
 
 from crdt.tasks import TaskRow
+from econode.agents.offering import SAMPLE
 from econode.formats.pack_format import (
     LEFT_OUT,
     InvalidPack,
@@ -23,19 +24,18 @@ from econode.formats.pack_format import (
     decode_results,
     encode_results,
 )
-from econode.offering import SAMPLE
 from identity.sealing import is_sealed
+from node.agents.capabilities import Offers
 from node.agents.cases import list_cases
-from node.agents.offers import Offers
 from node.agents.samples import list_other_sellers, read_other_samples
+from node.agents.work.context import RunContext
+from node.agents.work.executor import Completed, ExecutorClosed, Failed
 from node.home.config import Capability
 from node.logger.lines import about
+from node.network.replication.blob_store import StoreFull
+from node.network.replication.blobs import BlobUnavailable
 from node.place import NodeContext, Place
-from node.replication.blob_store import StoreFull
-from node.replication.blobs import BlobUnavailable
 from node.text.differences import format_differing_excerpts, format_digest
-from node.work.context import RunContext
-from node.work.executor import Completed, ExecutorClosed, Failed
 from protocols.agents.samples import Sample
 
 logger = logging.getLogger("econode.agent")

@@ -11,30 +11,27 @@ from crdt.facts import Fact, load_own_fact
 from crdt.log import Entry
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id, parse_peer_id
+from node.agents.offers.offered import list_offered
+from node.calls.outlook import Outlook
 from node.committee_services import CommitteeServices
-from node.consensus.account import Ordered
 from node.feature import load_features
-from node.features.calls.calls.outlook import Outlook
-from node.features.joining.machines.handover import hand_over
-from node.features.joining.router.keeper import PortKeeper
-from node.features.joining.router.outside import OutsideWatch
-from node.features.joining.seats.application import Application
-from node.features.joining.seats.book import SeatBook
-from node.features.joining.seats.steward import Steward
-from node.features.joining.seats.views import describe_reliance, list_applicants
-from node.features.ledger.crossings.funding import Funder
-from node.features.ledger.crossings.service import CrossingService, list_borders
-from node.features.models.models.service import ModelService
-from node.features.pooling.partners.service import Partners
-from node.features.pooling.sharing.service import Sharing
-from node.features.tasks.offers.offered import list_offered
-from node.features.tasks.tasks.items import split_id
-from node.features.tasks.tasks.service import TaskService
-from node.light.following import Following
+from node.ledger.crossings.funding import Funder
+from node.ledger.crossings.service import CrossingService, list_borders
+from node.ledger.light.following import Following
 from node.machine.clock import read_timer_ms
 from node.machine.memory import read_rss_bytes
+from node.membership.machines.handover import hand_over
+from node.membership.seats.application import Application
+from node.membership.seats.book import SeatBook
+from node.membership.seats.steward import Steward
+from node.membership.seats.views import describe_reliance, list_applicants
+from node.models.service import ModelService
 from node.monitoring.alarms import list_alarms, list_warnings
+from node.monitoring.partners.service import Partners
+from node.network.router.keeper import PortKeeper
+from node.network.router.outside import OutsideWatch
 from node.pages import cut_page
+from node.pbft.account import Ordered
 from node.place import Place
 from node.problem import Problem
 from node.schemas import service
@@ -46,20 +43,23 @@ from node.services.trading import describe_trading
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from node.services.votes import VoteService
+from node.sharing.service import Sharing
+from node.tasks.items import split_id
+from node.tasks.service import TaskService
 from node.version import get_version
-from protocols.briefs.content import TOTAL_BUCKETS, extract_account
-from protocols.committee import compute_quorum
-from protocols.economy.operations.operation import (
+from protocols.ledger.briefs.content import TOTAL_BUCKETS, extract_account
+from protocols.ledger.named_rules import SINCE
+from protocols.ledger.operations.operation import (
     AnyBody,
     Bond,
     LeaveCommittee,
     Transfer,
     Unbond,
 )
-from protocols.economy.operations.payments import PayAll, Payment
+from protocols.ledger.operations.payments import PayAll, Payment
+from protocols.ledger.requests import parse_request
 from protocols.messages import Submit
-from protocols.named_rules import SINCE
-from protocols.requests import parse_request
+from protocols.pbft.committee import compute_quorum
 from protocols.step import Send, Step
 
 OwnFact = facts.MemberLeft | facts.Bonded | facts.UnbondingBegan

@@ -15,12 +15,12 @@ from fastapi import FastAPI, Response
 from crdt.facts.market import VariableTerms
 from node.api.idempotency import KEY_CHARS_MAX
 from node.api.late_route import LateRoute
-from node.audit.proven import Proven
+from node.ledger.audit.proven import Proven
 from node.routes.route import BYTES, EVENTS, MODEL_APIS, Right
 from node.routes.table import get_right
 from node.schemas.answer import CHANGES, KEY_HEADER, Answer, ProblemDocument
 from node.schemas.fact_schema import make_fact_schemas
-from protocols.graphs.graph import Graph
+from protocols.extras.graphs.graph import Graph
 
 JSON = "application/json"
 RIGHT = "x-right"

@@ -19,7 +19,7 @@ from node.grants.book import GrantBook
 from node.grants.purse import ASKER, Asker
 from node.grants.records import Grant
 from node.grants.words import explain_origin, unauthorised
-from node.links.rate import RateLimit
+from node.network.links.rate import RateLimit
 from node.problem import Problem
 from node.routes.route import CALLS, MODEL_APIS
 from node.schemas.answer import CHANGES

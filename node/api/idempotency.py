@@ -19,9 +19,9 @@ import msgspec
 import trio
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from node.consensus.waiters import serve_request
 from node.grants.purse import ASKER
 from node.ledger.kept_answers import AnswerStore
+from node.pbft.waiters import serve_request
 from node.problem import Problem
 from node.routes.route import Replay
 from node.routes.table import find_route

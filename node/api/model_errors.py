@@ -7,7 +7,7 @@ import json
 
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
-from node.features.models.models.errors import describe_error, wrap_error
+from node.models.errors import describe_error, wrap_error
 from node.problem import Problem
 from node.routes.route import MODEL_APIS
 

@@ -10,31 +10,31 @@ import trio
 from crdt import facts
 from crdt.facts import Fact
 from identity.keys import compute_peer_id, parse_peer_id
+from node.agents.offers.service import OfferService
 from node.api.committee_service import CommitteeService
+from node.extras.data.service import DataService
 from node.feature import load_features
-from node.features.joining.data.service import DataService
-from node.features.joining.invitations.service import InvitationService
-from node.features.ledger.crossings.funding import Funder
-from node.features.ledger.evidence.service import EvidenceService
-from node.features.ledger.growth.service import SpreadService, add_load
-from node.features.tasks.files.service import add_file_keys
-from node.features.tasks.offers.service import OfferService
 from node.grants.book import GrantBook
+from node.ledger.crossings.funding import Funder
+from node.ledger.evidence.service import EvidenceService
+from node.ledger.growth.service import SpreadService, add_load
 from node.ledger.kept_answers import AnswerStore
-from node.light.following import refuse_light
+from node.ledger.light.following import refuse_light
+from node.membership.invitations.service import InvitationService
 from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import list_outdated
+from node.network.replication.blob_store import BlobError, StoreFull
 from node.node import Node
 from node.opener import PLACES_MAX
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
-from node.replication.blob_store import BlobError, StoreFull
 from node.schemas import service
 from node.services.orders import order
 from node.services.proofs import ProofService
-from protocols.economy.model import Formed, Proposal
-from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
+from node.tasks.files.service import add_file_keys
 from protocols.genesis import compute_formed_id
+from protocols.ledger.model import Formed, Proposal
+from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
 
 
 class NodeService:

@@ -1,7 +1,7 @@
 """A synchronous client of the API's routes for actors: named objects with state and a mailbox."""
 
 from node.client.http import HttpClient
-from node.features.extras.actors import routes, schemas
+from node.extras.actors import routes, schemas
 from node.schemas.service import Executed
 
 PATH = routes.DEPLOY.path

@@ -1,9 +1,9 @@
 """A synchronous client of the API's routes for auctions that users open to buy or sell items."""
 
 from node.client.http import HttpClient, quote
-from node.features.extras.auctions import routes, schemas
-from node.features.tasks.tasks.routes import PLAN_TASKS
+from node.extras.auctions import routes, schemas
 from node.schemas.task_options import TaskOptions
+from node.tasks.routes import PLAN_TASKS
 
 
 class AuctionClient:

@@ -1,7 +1,7 @@
 """A synchronous client of the API's routes for cells: small values that a committee stores."""
 
 from node.client.http import HttpClient
-from node.features.extras.cells import routes, schemas
+from node.extras.cells import routes, schemas
 from node.schemas.service import Executed
 
 

@@ -18,10 +18,11 @@ from node.client.invitations import InvitationClient
 from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
-from node.features.joining.data import routes as data_routes
-from node.features.joining.data import schemas as service_data
-from node.features.ledger.crossings import routes as crossings_routes
-from node.features.ledger.crossings.schemas import (
+from node.extras.data import routes as data_routes
+from node.extras.data import schemas as service_data
+from node.home.folder import Home
+from node.ledger.crossings import routes as crossings_routes
+from node.ledger.crossings.schemas import (
     Crossing,
     CrossingRequest,
     Crossings,
@@ -31,17 +32,16 @@ from node.features.ledger.crossings.schemas import (
     Reopened,
     ReopenRequest,
 )
-from node.features.ledger.evidence import routes as evidence_routes
-from node.features.ledger.evidence.schemas import EvidenceItem, EvidenceList
-from node.features.tasks.tasks import routes as tasks_routes
-from node.features.tasks.tasks.schemas import TaskLog
-from node.home.folder import Home
+from node.ledger.evidence import routes as evidence_routes
+from node.ledger.evidence.schemas import EvidenceItem, EvidenceList
 from node.problem import Problem
 from node.routes import core as routes
 from node.schemas import service
 from node.schemas import upgrades as service_upgrades
 from node.schemas import views as service_views
 from node.schemas.task_options import PLAIN, TaskOptions
+from node.tasks import routes as tasks_routes
+from node.tasks.schemas import TaskLog
 
 if TYPE_CHECKING:  # only `prove` needs this type
     from econode.formats.subject import Subject
@@ -366,7 +366,7 @@ class NodeClient(HttpClient):
     def prove(self, about: Subject, name: str) -> bytes:
         """Fetch the certified record `name` with its proof.
 
-        Returns the bytes of a `node.audit.proven.Proven`.
+        Returns the bytes of a `node.ledger.audit.proven.Proven`.
         """
         from econode.async_node import SUBJECTS
         from econode.client.cell import split_owner

@@ -1,8 +1,8 @@
 """A synchronous client of the API's routes for graphs: tasks that use each other's results."""
 
 from node.client.http import HttpClient, quote
-from node.features.extras.graphs import routes
-from node.features.extras.graphs.schemas import GraphOrder, Graphs, GraphShown
+from node.extras.graphs import routes
+from node.extras.graphs.schemas import GraphOrder, Graphs, GraphShown
 
 
 class GraphClient:

@@ -1,8 +1,8 @@
 """A synchronous client of the local API's routes that list the newest tasks and auctions."""
 
 from node.client.http import HttpClient
-from node.features.tasks.history import routes
-from node.features.tasks.history.schemas import AuctionHistory, TaskHistory
+from node.tasks.history import routes
+from node.tasks.history.schemas import AuctionHistory, TaskHistory
 
 
 class HistoryClient:

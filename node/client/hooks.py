@@ -3,8 +3,8 @@
 from collections.abc import Sequence
 
 from node.client.http import HttpClient
-from node.features.extras.hooks import routes
-from node.features.extras.hooks.schemas import Hook, HookMade, Hooks
+from node.extras.hooks import routes
+from node.extras.hooks.schemas import Hook, HookMade, Hooks
 
 
 class HookClient:

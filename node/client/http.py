@@ -151,7 +151,7 @@ class HttpClient:
 
         Returns the last page, whose field named by `items` holds the items of all pages.
         """
-        from node.features.tasks.history.schemas import HISTORY_PER_PAGE_MAX
+        from node.tasks.history.schemas import HISTORY_PER_PAGE_MAX
 
         collected: tuple[Any, ...] = ()
         while True:

@@ -1,8 +1,8 @@
 """A synchronous client of the local API's routes for invitations. They need the owner's token."""
 
 from node.client.http import HttpClient
-from node.features.joining.invitations import routes
-from node.features.joining.invitations.schemas import Invitation, InvitationLine, Invitations
+from node.membership.invitations import routes
+from node.membership.invitations.schemas import Invitation, InvitationLine, Invitations
 
 
 class InvitationClient:

@@ -6,8 +6,8 @@ decides).
 
 from crdt.facts.market import VariableTerms
 from node.client.http import HttpClient
-from node.features.extras.market import routes, schemas
-from node.features.extras.market.anomaly_schemas import Anomalies
+from node.extras.market import routes, schemas
+from node.extras.market.anomaly_schemas import Anomalies
 
 
 class MarketClient:

@@ -4,8 +4,8 @@ A capability is a type of task. `lend` offers one whose work the calling program
 repeated to keep the offer alive.
 """
 
+from node.agents.offers import routes, schemas
 from node.client.http import HttpClient
-from node.features.tasks.offers import routes, schemas
 
 
 class OfferClient:

@@ -7,7 +7,7 @@ from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count
 from node.client.client import NodeClient
 from node.commands.common import cut_text, get_columns, shorten
-from node.features.pooling.exec import routes
+from node.exec import routes
 from node.problem import Problem
 
 _COLUMNS = ("job", "who", "cores", "age", "state")

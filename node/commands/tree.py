@@ -13,14 +13,14 @@ from node.commands.access import a2a, mcp, token
 from node.commands.admin import config, doctor, home, relay, start
 from node.commands.common import make_app
 from node.commands.copying import register_command_tree
-from node.commands.governance import committee, genesis, member, stake, upgrade
 from node.commands.group import Group
-from node.commands.ledgers import proof, recovery, trace
 from node.commands.peers import command as peers_command
 from node.commands.peers import directory, reputation
 from node.commands.repeated import guard_plugin
 from node.commands.status import network
 from node.features import import_from_features
+from node.ledger.commands import proof, recovery, trace
+from node.membership.commands import committee, genesis, member, stake, upgrade
 from node.problem import Problem
 from node.version import get_version
 

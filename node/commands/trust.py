@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 from node.commands.common import open_home
 
 if TYPE_CHECKING:
-    from protocols.light import Anchor
+    from protocols.ledger.proofs.light import Anchor
 
 
 def read_trusted(genesis: Path | None, anchor: Path | None, home: Path | None) -> Anchor:
@@ -18,9 +18,9 @@ def read_trusted(genesis: Path | None, anchor: Path | None, home: Path | None) -
 
     Raises Problem.
     """
-    from node.audit.light_files import read_anchor
     from node.home.folder import read_genesis
-    from protocols.light import make_anchor
+    from node.ledger.audit.light_files import read_anchor
+    from protocols.ledger.proofs.light import make_anchor
 
     if anchor is not None:
         return read_anchor(anchor)

@@ -12,31 +12,30 @@ from crdt.facts.auctions import AuctionTerms
 from crdt.facts.polls import VOTERS_MAX
 from node.grants.records import Kind
 from node.place import Place
-from protocols.agents.keys import compute_key_fees
-from protocols.economy.auction_model import AuctionView, compute_auction_id
-from protocols.economy.auctions.terms import (
+from protocols.ledger.auction_model import AuctionView, compute_auction_id
+from protocols.ledger.auctions.terms import (
     compute_bid_deposit,
     compute_budget,
     compute_seller_deposit,
     count_awards_max,
 )
-from protocols.economy.cells.rules import (
+from protocols.ledger.cells.rules import (
     PREPAID_DEPOSIT,
     RECORD_DEPOSIT,
     compute_deposit,
     count_prepaid,
 )
-from protocols.economy.market_model import compute_variable_id, find_right
-from protocols.economy.members.fees import ANSWERS
-from protocols.economy.model import compute_task_id
-from protocols.economy.operations.auctions import (
+from protocols.ledger.market_model import compute_variable_id, find_right
+from protocols.ledger.members.fees import ANSWERS
+from protocols.ledger.model import compute_task_id
+from protocols.ledger.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
     OpenAuction,
     PlaceBid,
 )
-from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.cells import NameWriter, Prepay, WriteCell
+from protocols.ledger.operations.operation import (
     AnyBody,
     Bond,
     ConsentCommittee,
@@ -46,12 +45,13 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.operations.payments import PayAll, Transfers
-from protocols.economy.operations.polls import NAMED_MAX, NameDelegate, OpenPoll
-from protocols.economy.operations.seats import Volunteer
-from protocols.economy.operations.variables import OpenVariable
-from protocols.economy.polls import rules as polls
-from protocols.economy.task_terms import compute_escrow
+from protocols.ledger.operations.payments import PayAll, Transfers
+from protocols.ledger.operations.polls import NAMED_MAX, NameDelegate, OpenPoll
+from protocols.ledger.operations.seats import Volunteer
+from protocols.ledger.operations.variables import OpenVariable
+from protocols.ledger.polls import rules as polls
+from protocols.ledger.task_terms import compute_escrow
+from protocols.tasks.keys import compute_key_fees
 
 
 class Part(NamedTuple):

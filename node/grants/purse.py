@@ -12,13 +12,13 @@ from typing import NamedTuple
 
 import trio
 
-from node.consensus.account import Ordered
 from node.grants.book import GrantBook
 from node.grants.costs import Part, list_parts, name_subject
 from node.grants.records import Grant, Hold
+from node.pbft.account import Ordered
 from node.place import Place
 from node.problem import Problem
-from protocols.economy.operations.operation import AnyBody
+from protocols.ledger.operations.operation import AnyBody
 
 _ANSWER_WAIT_SECONDS = 30.0
 PAUSE_SECONDS = 0.1

@@ -12,18 +12,18 @@ import trio
 
 from crdt.facts import CellEnded, CellWritten, Fact, KeyGiven, PoolSplit, TermEnded, decode_fact
 from identity.errors import InvalidBytes
-from node.consensus.account import find_rejected
-from node.consensus.listeners import Woken
 from node.grants.book import GrantBook
 from node.grants.costs import CellShare
 from node.grants.records import Hold
 from node.ledger import funding_notes
 from node.ledger.operations import find_operation, has_gap
+from node.pbft.account import find_rejected
+from node.pbft.listeners import Woken
 from node.place import NodeContext, Place
 from node.problem import Problem
-from protocols.economy.auction_model import AuctionView
-from protocols.economy.market_model import compute_right_id, find_right
-from protocols.economy.operations.cells import WriteCell
+from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.market_model import compute_right_id, find_right
+from protocols.ledger.operations.cells import WriteCell
 from protocols.step import Executed
 
 LOOK_SECONDS = 5.0

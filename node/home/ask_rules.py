@@ -13,7 +13,7 @@ import msgspec
 
 from node.problem import Problem
 from node.text.files import find_typeset, read_text
-from protocols.ask.rules import RULES, Rule
+from protocols.extras.ask.rules import RULES, Rule
 
 RULES_BYTES_MAX = 16 * 1024
 _REMEDY = (

@@ -19,14 +19,14 @@ from crdt.facts.votes import AnswerForm
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity import cbor
 from identity.errors import EconodeError
+from node.functions.native import promise as native
 from node.home.config import Capability, Config
 from node.home.file_command import FileCommand, InvalidParameter, parse_command
-from node.native import promise as native
-from node.native.interpreters import OWN, Interpreter
+from node.sandbox.packages.interpreters import OWN, Interpreter
 from node.scripts.promises import upgrade_specification
 from node.text.redact import hide_secrets
 from node.text.tolerances import encode_tolerance
-from protocols.votes.answers import InvalidAnswers, parse_form, write_form
+from protocols.tasks.votes.answers import InvalidAnswers, parse_form, write_form
 
 VERIFICATIONS: tuple[Verification, ...] = get_args(Verification)
 _NAME = re.compile(r"[a-z0-9](?:[a-z0-9._-]{0,62}[a-z0-9])?")

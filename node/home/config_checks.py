@@ -13,6 +13,7 @@ from pathlib import Path
 from econode.text.quantities import Unclear, read_duration
 from identity import keys
 from identity.errors import EconodeError
+from node.functions.native import promise as native
 from node.home.addresses import has_port_zero
 from node.home.buyers import parse_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
@@ -20,7 +21,6 @@ from node.home.config_sharing import GRANT_KEYS
 from node.home.own_strategies import check_strategies
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
-from node.native import promise as native
 from node.problem import Problem
 from node.text.redact import hide_secrets
 
@@ -92,7 +92,7 @@ def check_config(config: Config, place: Place) -> None:
 
 def _check_rules(config: Config, locate: Place) -> None:
     for name, (least, most) in config.rules.consent.items():
-        from protocols.economy.amendment_model import BOUNDS
+        from protocols.ledger.amendment_model import BOUNDS
 
         if name not in BOUNDS or least > most:
             raise Problem(
@@ -337,7 +337,9 @@ def find_missing(
         if isinstance(item.target, str) and item.target.startswith("node.scripts."):
             check_extra("wasmtime", "scripts")
         elif item.target == native.TARGET:
-            from node.native.fitness import check_fitness  # imports trio, which is slow to load
+            from node.functions.native.fitness import (
+                check_fitness,  # imports trio, which is slow to load
+            )
 
             check_fitness(folder, bool(item.programs))
     except Problem as problem:

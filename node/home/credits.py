@@ -53,7 +53,7 @@ def choose_credits(genesis: Genesis) -> int:
     The amount to spend is SPENDABLE. In networks founded with version 5 of the rules or later, it
     is a share of the founder's initial credits if that is more.
     """
-    from protocols.named_rules import get_rules
+    from protocols.ledger.named_rules import get_rules
 
     if has_pool_defaults(genesis):
         return POOL_INVITED

@@ -1,6 +1,6 @@
 """Reads the proofs of a committee's membership changes ("epoch ends") from the ledger.
 
-Together they prove the current members from the genesis. Each (`protocols.light.EpochEnd`) is a log
+Together they prove the current members from the genesis. Each (`protocols.ledger.proofs.light.EpochEnd`) is a log
 entry's header, its `epoch_began` fact with the Merkle path, and the previous members' certificate:
 some hundred bytes a member. While the ledger holds the entry, the proof is built from it. Pruning
 and snapshot downloads store it permanently in the table `epoch_ends`.
@@ -19,11 +19,11 @@ from node.ledger.reader import LedgerReader
 from node.ledger.rows import LedgerError
 from node.ledger.served import count_ends, find_beginning
 from node.logger.lines import about
-from protocols import light
-from protocols.committee import Committee
-from protocols.light import EpochEnd, ProvenEntry, ProvenFact
+from protocols.ledger.proofs import light
+from protocols.ledger.proofs.light import EpochEnd, ProvenEntry, ProvenFact
 from protocols.messages import EPOCH_END_BYTES_MAX
 from protocols.pbft.application import Application
+from protocols.pbft.committee import Committee
 from protocols.pbft.followed import EndSeeker
 
 logger = logging.getLogger("econode.ledger")

@@ -29,10 +29,10 @@ from node.ledger.rows import (
     make_marks,
 )
 from node.ledger.states import SELECT_GAPS
-from protocols.briefs.content import Brief, BriefedEntry, HistoryPage
-from protocols.briefs.follower import Update
-from protocols.briefs.messages import PAYLOAD_BYTES_MAX
-from protocols.requests import STATEMENT_BYTES_MAX
+from protocols.ledger.briefs.content import Brief, BriefedEntry, HistoryPage
+from protocols.ledger.briefs.follower import Update
+from protocols.ledger.briefs.messages import PAYLOAD_BYTES_MAX
+from protocols.ledger.requests import STATEMENT_BYTES_MAX
 
 PAGE_ENTRIES_MAX = 256
 PAGE_BYTES_MAX = 1024 * 1024

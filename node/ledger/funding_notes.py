@@ -9,8 +9,8 @@ import msgspec
 
 from identity import schema
 from identity.schema import U63, CommitteeId, Digest, TimeMs
-from node.features.ledger.crossings.schemas import Stage
-from protocols.economy.operations.operation import ITEMS_MAX, OPERATION_BYTES_MAX, TaskSpec
+from node.ledger.crossings.schemas import Stage
+from protocols.ledger.operations.operation import ITEMS_MAX, OPERATION_BYTES_MAX, TaskSpec
 
 STAGES: tuple[Stage, ...] = get_args(Stage)
 ENDED: tuple[Stage, ...] = ("done", "failed")

@@ -8,8 +8,8 @@ from crdt.facts import Verification
 from identity.errors import InvalidSchema
 from node.ledger.ledger import Ledger
 from node.ledger.rows import compute_id_range
-from protocols.graphs.inputs import Job
-from protocols.graphs.walk import Progress
+from protocols.extras.graphs.inputs import Job
+from protocols.extras.graphs.walk import Progress
 
 
 class Work(msgspec.Struct, frozen=True, array_like=True):

@@ -56,7 +56,7 @@ from node.ledger.thread import _open_asyncio, run_in_thread
 from node.ledger.troubles import Troubles
 from node.logger.lines import about
 from node.machine.disk_words import describe
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 from protocols.step import ChunkFetched, Snapshot, TransferBegun, Transferred
 
 __all__ = ["ExecutedBatch", "FactProof", "FactRow", "Ledger", "LedgerError", "LedgerFull"]
@@ -184,7 +184,7 @@ class Ledger(LedgerReader):
     ) -> AsyncIterator[Ledger]:
         """Open or create the ledger of `network` at `path`, under trio.
 
-        With `retention_ms` it also keeps older snapshots, up to which `node/audit/prune.py` can
+        With `retention_ms` it also keeps older snapshots, up to which `node/ledger/audit/prune.py` can
         prune.
 
         Leaving the block writes what is queued and closes, also when cancelled. Raises

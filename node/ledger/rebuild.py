@@ -21,7 +21,7 @@ from node.ledger.rows import (
     build_row,
 )
 from node.ledger.states import read_checkpoint
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 
 Projections = tuple[Projection[TaskRow], Projection[AuctionRow]]
 CUT_BACK = "the log was cut back after a split"

@@ -12,10 +12,10 @@ from node.ledger.ledger import Ledger
 from node.ledger.rows import LedgerError, make_genesis_batch
 from node.ledger.states import StoredState, read_checkpoint
 from node.logger.lines import about
-from protocols.economy.chain import Chain
-from protocols.economy.semantics import UnsupportedSemantics
+from protocols.ledger.chain import Chain
+from protocols.ledger.requests import parse_request
+from protocols.ledger.semantics import UnsupportedSemantics
 from protocols.pbft.trail import Passed, Trail
-from protocols.requests import parse_request
 
 logger = logging.getLogger("econode.replay")
 

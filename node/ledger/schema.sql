@@ -1,7 +1,7 @@
 -- The event-sourced ledger: what a node's committees ordered and what peers said of themselves.
 --
 -- batches, records, entries, certificates, log_entries, forks and evidence are only ever added to;
--- of the first four, rows go that a certified state stands behind (node/audit/prune.py), position 0
+-- of the first four, rows go that a certified state stands behind (node/ledger/audit/prune.py), position 0
 -- never.
 -- tasks, auctions, balances and record_accounts are projections: folds over records, rebuilt from them at will.
 -- Of the states in snapshots and chunks older ones make room.
@@ -68,7 +68,7 @@ CREATE TABLE snapshots (
     PRIMARY KEY (committee, position)
 ) STRICT;
 
--- Where rows before a state of kind begin were pruned (node/audit/prune.py): the hash that the chain
+-- Where rows before a state of kind begin were pruned (node/ledger/audit/prune.py): the hash that the chain
 -- of records had there, and goes on from.
 CREATE TABLE chain_starts (
     committee BLOB NOT NULL,
@@ -78,7 +78,7 @@ CREATE TABLE chain_starts (
 ) STRICT;
 
 -- Ends of epochs whose entries are not held any more: position of the entry, and what proves the next
--- members to anybody (protocols/light.py, EpochEnd). They stay.
+-- members to anybody (protocols/ledger/proofs/light.py, EpochEnd). They stay.
 CREATE TABLE epoch_ends (
     committee BLOB NOT NULL,
     epoch INTEGER NOT NULL,
@@ -127,7 +127,7 @@ CREATE TABLE forks (
     PRIMARY KEY (author, position)
 ) STRICT;
 
--- Evidence of votes and of committees (protocols/evidence.py) that this node has checked; id is the
+-- Evidence of votes and of committees (protocols/ledger/evidence.py) that this node has checked; id is the
 -- offence's. What is proven of peers' logs stands in forks.
 CREATE TABLE evidence (
     id BLOB NOT NULL PRIMARY KEY,
@@ -135,7 +135,7 @@ CREATE TABLE evidence (
     seen_ms INTEGER NOT NULL
 ) STRICT;
 
--- Tasks that this node pays with credits from another committee: see node/features/ledger/crossings/funding.py. The node's own
+-- Tasks that this node pays with credits from another committee: see node/ledger/crossings/funding.py. The node's own
 -- notes, which nobody else believes.
 CREATE TABLE fundings (
     id BLOB NOT NULL PRIMARY KEY,

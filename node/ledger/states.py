@@ -15,16 +15,9 @@ from identity import schema
 from identity.certificate import Certificate
 from identity.errors import InvalidBytes, InvalidCertificate, InvalidSchema
 from node.ledger.rows import INSERTS, LedgerError, build_row
-from protocols import light
-from protocols.committee import Committee
-from protocols.light import EpochEnd
-from protocols.messages import (
-    CERTIFICATE_BYTES_MAX,
-    CHECKPOINT_KIND,
-    VOTE_BYTES_MAX,
-    Checkpoint,
-)
-from protocols.state_tree import (
+from protocols.ledger.proofs import light
+from protocols.ledger.proofs.light import EpochEnd
+from protocols.ledger.proofs.state_tree import (
     StateTree,
     compute_digest,
     count_chunks,
@@ -32,6 +25,13 @@ from protocols.state_tree import (
     digest_state,
     hash_chunks,
 )
+from protocols.messages import (
+    CERTIFICATE_BYTES_MAX,
+    CHECKPOINT_KIND,
+    VOTE_BYTES_MAX,
+    Checkpoint,
+)
+from protocols.pbft.committee import Committee
 from protocols.step import Snapshot, TransferBegun, Transferred
 
 SNAPSHOTS_OWN_MAX = 2

@@ -28,7 +28,7 @@ from crdt.facts import Bucket, decode_fact
 from identity.errors import InvalidBytes, InvalidSchema
 from node.ledger.ledger import Ledger, LedgerError
 from node.ledger.states import read_checkpoint
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 
 FACTS_MAX = 50_000
 """After this many facts the document is replaced, if there is a newer snapshot to start from."""
@@ -43,7 +43,7 @@ WATCH_BYTES_MAX = 4 * 1024 * 1024
 
 
 class PeerLogs(Protocol):
-    """The part of `node.replication.peer_logs.Logs` that the views use."""
+    """The part of `node.network.replication.peer_logs.Logs` that the views use."""
 
     @property
     def directory(self) -> Directory: ...

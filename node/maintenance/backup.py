@@ -44,10 +44,10 @@ from node.maintenance.backup_file import (
     Tip,
     verify_backup,
 )
+from node.network.replication import recipients
 from node.problem import Problem
-from node.replication import recipients
 from node.version import get_version
-from protocols.economy.operations.operation import BLOB_BYTES_MAX
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 
 SPARE_BYTES = 16 << 20
 """The disk space that must stay free after a backup."""

@@ -21,7 +21,7 @@ from typing import Literal
 import msgspec
 
 from identity.errors import EconodeError
-from node.features.ledger.recovery.record import read_record
+from node.functions.native import promise as native
 from node.home import key_copy
 from node.home.addresses import check_address
 from node.home.config import Config
@@ -29,9 +29,9 @@ from node.home.config_file import list_missing, load_config
 from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.migrations import Schema, connect_readonly, read_version
+from node.ledger.recovery.record import read_record
 from node.machine.disk_words import explain, is_read_only
 from node.machine.installation import describe_install, find_shared, list_incompatible_extras
-from node.native import promise as native
 from node.problem import Problem
 from node.text.shell import quote
 
@@ -160,8 +160,8 @@ def check_containers(home: Home) -> Iterator[Finding]:
 
     import trio
 
-    from node.containers.cards import examine_cards
-    from node.containers.fitness import find_obstacle
+    from node.sandbox.containers.cards import examine_cards
+    from node.sandbox.containers.fitness import find_obstacle
 
     with TemporaryDirectory() as scratch:
         if obstacle := trio.run(find_obstacle, Path(scratch)):

@@ -293,7 +293,7 @@ def _try_dial(address: str) -> str:
         return try_connect(*parse_tcp(address))
     import trio
 
-    from node.links.web_dial import open_websocket  # takes seconds on a slow machine
+    from node.network.links.web_dial import open_websocket  # takes seconds on a slow machine
 
     async def probe() -> str:
         with trio.move_on_after(CONNECT_S_MAX):

@@ -17,10 +17,10 @@ from identity import envelope
 from node.ledger.rows import decode_list
 from node.schemas.kept import BEGUN
 from node.services.once import Begun, explain_unknown
-from protocols.economy.operations.operation import decode_operation
-from protocols.economy.operations.payments import Transfers
-from protocols.requests import STATEMENT_BYTES_MAX
-from protocols.submitter import IN_FLIGHT_MAX
+from protocols.ledger.operations.operation import decode_operation
+from protocols.ledger.operations.payments import Transfers
+from protocols.ledger.requests import STATEMENT_BYTES_MAX
+from protocols.pbft.submitter import IN_FLIGHT_MAX
 
 _UPDATE = "UPDATE answers SET status = ?, media = ?, body = ? WHERE key = ?"
 _NO_STATUS = 0

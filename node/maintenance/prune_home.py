@@ -6,16 +6,16 @@ import time
 from contextlib import closing
 from typing import Any
 
-from node.audit.loading import run_with_loop
-from node.audit.prune import Pruned, find_hindrance, find_target, open_chains, prune
 from node.home.config_file import load_config
 from node.home.folder import Home
+from node.ledger.audit.loading import run_with_loop
+from node.ledger.audit.prune import Pruned, find_hindrance, find_target, open_chains, prune
 from node.ledger.ledger import Ledger
 from node.ledger.states import StoredState
 from node.machine.clock import read_clock_ms
+from node.network.replication.blob_store import BlobAbsent, BlobStore
 from node.problem import Problem
-from node.replication.blob_store import BlobAbsent, BlobStore
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 
 
 def prune_home(

@@ -17,20 +17,20 @@ from msgspec.structs import replace
 from crdt.facts import Fact, Paid, PaidAll, decode_fact
 from identity import envelope
 from identity.keys import compute_peer_id
-from node.consensus.vote_log import mark_restored
-from node.features.ledger.recovery.record import Source, Split, read_record, write_record
 from node.home.folder import Home
 from node.ledger.migrations import connect_readonly, copy_database
 from node.ledger.opening import STALE_TABLE
 from node.ledger.rebuild import CUT_BACK
+from node.ledger.recovery.record import Source, Split, read_record, write_record
 from node.ledger.rows import decode_list
 from node.machine.clock import read_clock_ms
 from node.machine.json_files import write_json
 from node.maintenance.lost_answers import withdraw_answers
 from node.maintenance.restore import stop_own_work
+from node.pbft.vote_log import mark_restored
 from node.problem import Problem
-from protocols.economy.operations.operation import decode_operation
-from protocols.requests import STATEMENT_BYTES_MAX
+from protocols.ledger.operations.operation import decode_operation
+from protocols.ledger.requests import STATEMENT_BYTES_MAX
 
 
 class LostOperation(msgspec.Struct, frozen=True):

@@ -3,7 +3,7 @@
 The backup lacks any votes that a member signed after it. So the vote log is marked as restored, and
 the member signs nothing until a quorum has moved beyond every log position that it may have voted
 on (`protocols/pbft/memory.py`). A committee's only member instead waits until the nodes that it
-trades with have sent it the missing batches (`node/features/ledger/recovery/`). See
+trades with have sent it the missing batches (`node/ledger/recovery/`). See
 docs/adr/0020-backup-and-restore.md.
 """
 
@@ -23,18 +23,14 @@ from econode.machine.syncing import sync_path, write_atomic
 from identity import keys
 from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
-from node.consensus.vote_log import mark_restored
 from node.features import import_from_features
-from node.features.joining.machines.file import end_joining
-from node.features.joining.seats.file import FILE as SEATS_FILE
-from node.features.ledger.recovery.record import read_record, write_record
-from node.features.pooling.sharing.unconfirmed import mark_unconfirmed
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.home.key_copy import note_key_copied
 from node.ledger import funding_notes
 from node.ledger.migrations import LEDGER as LEDGER_SCHEMA
 from node.ledger.migrations import VOTES as VOTES_SCHEMA
 from node.ledger.migrations import Schema, migrate
+from node.ledger.recovery.record import read_record, write_record
 from node.machine.files import PRIVATE_MODE
 from node.maintenance.backup import open_immutable, read_tips
 from node.maintenance.backup_file import (
@@ -47,7 +43,11 @@ from node.maintenance.backup_file import (
     Progress,
     read_backup,
 )
+from node.membership.machines.file import end_joining
+from node.membership.seats.file import FILE as SEATS_FILE
+from node.pbft.vote_log import mark_restored
 from node.problem import Problem
+from node.sharing.unconfirmed import mark_unconfirmed
 from node.text.files import read_text
 
 

@@ -11,13 +11,13 @@ import trio
 
 from econode.machine.syncing import write_atomic
 from identity.keys import compute_peer_id, parse_peer_id
-from node.consensus.vote_log import VoteLog, mark_restored
-from node.features.ledger.recovery.genesis import fetch_genesis
 from node.home.addresses import check_dialable, parse_identity
 from node.home.config_file import render_config
 from node.home.folder import Home, read_genesis
 from node.home.key_copy import note_key_copied
+from node.ledger.recovery.genesis import fetch_genesis
 from node.maintenance.restore import copy_key, open_new_home
+from node.pbft.vote_log import VoteLog, mark_restored
 from protocols.genesis import Genesis
 
 _PORT = re.compile(r"/tcp/(\d+)")

@@ -6,7 +6,7 @@ from node.machine.clock import read_timer_ms
 from node.place import NodeContext, Place
 from protocols.bounded import put_newest
 from protocols.genesis import MAIN_COMMITTEE
-from protocols.named_rules import SINCE
+from protocols.ledger.named_rules import SINCE
 
 HOUR_MS = 3_600_000
 SILENT_MS = HOUR_MS

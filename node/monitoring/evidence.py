@@ -21,17 +21,17 @@ import trio
 from identity import schema
 from identity.errors import InvalidBytes
 from identity.keys import compute_peer_id
-from node.consensus.driver import read_clock_ms
 from node.ledger.ledger import LedgerFull
 from node.ledger.rows import LedgerError
-from node.links.rate import RateLimit
 from node.logger.lines import about
 from node.machine import open_files
+from node.network.links.rate import RateLimit
+from node.pbft.driver import read_clock_ms
 from node.place import NodeContext, Place
-from protocols import evidence
-from protocols.committee import Committee
-from protocols.economy.operations.operation import Accuse, AccuseCommittee
-from protocols.evidence import Claim, Evidence, TellEvidence, UnknownMembers
+from protocols.ledger import evidence
+from protocols.ledger.evidence import Claim, Evidence, TellEvidence, UnknownMembers
+from protocols.ledger.operations.operation import Accuse, AccuseCommittee
+from protocols.pbft.committee import Committee
 from protocols.pbft.evidence import Offence
 from protocols.router import encode_frame
 from protocols.step import Equivocation

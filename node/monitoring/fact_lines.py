@@ -21,9 +21,8 @@ from node.logger.filter import find_bound
 from node.logger.lines import about
 from node.place import Place
 from node.schemas.facts import name_account
-from protocols.committee import Committee
-from protocols.economy.model import compute_task_id
-from protocols.economy.operations.operation import (
+from protocols.ledger.model import compute_task_id
+from protocols.ledger.operations.operation import (
     CommitBids,
     CommitWork,
     Inventory,
@@ -31,9 +30,10 @@ from protocols.economy.operations.operation import (
     RevealBids,
     RevealWork,
 )
-from protocols.economy.operations.samples import OpenRechecks, OpenSamples
-from protocols.economy.operations.tasks import GiveKeys, Heartbeat, RevealScores
-from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.ledger.operations.samples import OpenRechecks, OpenSamples
+from protocols.ledger.operations.tasks import GiveKeys, Heartbeat, RevealScores
+from protocols.ledger.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.pbft.committee import Committee
 from protocols.pbft.pool import Request
 from protocols.step import Certified, Executed, Transferred
 

@@ -20,17 +20,17 @@ from crdt.tasks import find_failure_code
 from econode.formats import failure_codes
 from econode.text.quantities import format_count
 from identity.sealing import is_sealed
-from node.consensus.listeners import Woken
+from node.agents.work.executor import Failed, Reason
 from node.logger.lines import about, escape
 from node.machine.local_time import tell_clock
+from node.network.replication.blob_store import BlobAbsent, BlobError, StoreFull
+from node.network.replication.blobs import BlobUnavailable
+from node.pbft.listeners import Woken
 from node.place import Place
-from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
-from node.replication.blobs import BlobUnavailable
 from node.text.differences import format_differing_excerpts, format_digest
-from node.work.executor import Failed, Reason
-from protocols.economy.model import Strike
-from protocols.economy.tasks.strikes import STRIKE_MS
 from protocols.genesis import MAIN_COMMITTEE
+from protocols.ledger.model import Strike
+from protocols.ledger.task_rules.strikes import STRIKE_MS
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")

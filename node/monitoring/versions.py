@@ -8,14 +8,14 @@ import logging
 from collections import Counter
 from collections.abc import Iterable
 
-from node.consensus.account import Ordered
 from node.logger.lines import about
+from node.pbft.account import Ordered
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.version import get_version
-from protocols.economy.operations.upgrades import AnnounceSemantics
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
+from protocols.ledger.operations.upgrades import AnnounceSemantics
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
 from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.upgrades")

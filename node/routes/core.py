@@ -8,8 +8,8 @@ from node.schemas.proofs import ProofChecked
 from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
 from node.schemas.upgrades import UpgradeRequest, Upgrades
 from node.schemas.views import Card, Cards, Explanation, StakeFacts, ViewsUpdate
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX
-from protocols.light import BUNDLE_BYTES_MAX
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX
+from protocols.ledger.proofs.light import BUNDLE_BYTES_MAX
 
 DASHBOARD = Route("GET", "/", bytes, right="anyone", media="text/html; charset=utf-8")
 DASHBOARD_FILE = Route("GET", "/dashboard/{name}", bytes, right="anyone")

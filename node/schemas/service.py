@@ -27,8 +27,8 @@ from node.schemas.log import choose_gaps as choose_gaps
 from node.schemas.task_options import PLAIN, Checks, TaskOptions, TaskScore, TaskState
 from node.schemas.task_options import TaskAnswer as TaskAnswer
 from node.schemas.views import Reputation as Reputation
-from protocols.economy.operations.operation import ITEMS_MAX as TASKS_PER_REQUEST_MAX
-from protocols.economy.operations.payments import PAYMENTS_MAX
+from protocols.ledger.operations.operation import ITEMS_MAX as TASKS_PER_REQUEST_MAX
+from protocols.ledger.operations.payments import PAYMENTS_MAX
 
 ENTRIES_PER_PAGE_MAX = 256
 TASKS_PER_PAGE_MAX = 500

@@ -27,7 +27,7 @@ from identity.schema import U63_MAX
 from node.schemas.answer import Answer
 from node.schemas.needs import Written, read_avoided, read_needs
 from node.text.tolerances import encode_tolerance
-from protocols.votes.fold import CHANCE_SINCE
+from protocols.tasks.votes.fold import CHANCE_SINCE
 
 TaskState = Literal[
     "opened",

@@ -20,14 +20,14 @@ from econode.formats.pack_format import (
     InvalidPack,
     decode_results,
 )
+from node.network.replication.blob_store import BlobAbsent
+from node.network.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
+from node.network.replication.receipts import NotHeld
 from node.place import Place
-from node.replication.blob_store import BlobAbsent
-from node.replication.file_transfers import HOLDS_AT_ONCE, FileUnavailable
-from node.replication.receipts import NotHeld
 from node.services.files import Files
 from protocols.bounded import put_newest
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.files.tree import rank_holders
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.tasks.files.tree import rank_holders
 
 FETCH_BASE_SECONDS, FETCH_BYTES_PER_SECOND = 10.0, 5 << 20
 """A member is expected to fetch the files within FETCH_BASE_SECONDS plus their transfer time at

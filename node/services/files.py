@@ -19,16 +19,16 @@ from crdt.facts import WorkRevealed
 from crdt.facts.tasks import FileRef
 from identity import file_sealing
 from identity.errors import InvalidSeal
-from node.consensus.listeners import Woken
+from node.network.replication.file_store import FOLDER, Draft, FileStore, digest_file, read_pieces
+from node.network.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUnavailable
+from node.network.replication.recipients import RecipientBook
+from node.network.replication.seals import MakeHead
+from node.pbft.listeners import Woken
 from node.place import NodeContext, Place
-from node.replication.file_store import FOLDER, Draft, FileStore, digest_file, read_pieces
-from node.replication.file_transfers import HOLDS_AT_ONCE, FileTransfers, FileUnavailable
-from node.replication.recipients import RecipientBook
-from node.replication.seals import MakeHead
 from node.service_set import Sample
 from protocols.bounded import put_newest
-from protocols.files.tree import rank_holders
 from protocols.step import Executed
+from protocols.tasks.files.tree import rank_holders
 
 POLL_SECONDS = 5.0
 CONFIRMATION_SECONDS = 60.0

@@ -16,15 +16,15 @@ import msgspec
 import trio
 
 from crdt.facts import decode_fact
-from node.consensus.account import Ordered, find_rejected
-from node.consensus.payer import find_own
-from node.consensus.waiters import await_committee
 from node.grants import purse
 from node.ledger.operations import find_operation, has_gap
+from node.pbft.account import Ordered, find_rejected
+from node.pbft.payer import find_own
+from node.pbft.waiters import await_committee
 from node.place import Place
 from node.problem import Problem
-from protocols.economy.operations.operation import AnyBody, Transfer
-from protocols.requests import parse_request
+from protocols.ledger.operations.operation import AnyBody, Transfer
+from protocols.ledger.requests import parse_request
 
 PAUSE_SECONDS = 0.1
 

@@ -7,9 +7,9 @@ from contextlib import contextmanager
 import trio
 
 from crdt.facts import Fact
-from node.consensus.account import Ordered
-from node.consensus.waiters import await_committee
 from node.grants.purse import ASKER, Keep
+from node.pbft.account import Ordered
+from node.pbft.waiters import await_committee
 from node.place import Place
 from node.problem import Problem
 from node.schemas.facts import describe_fact
@@ -22,8 +22,8 @@ from node.services.trading import (
     find_refusal,
     may_lack_own_operations,
 )
-from protocols.economy.model import Refused
-from protocols.economy.operations.operation import AnyBody, Transfer
+from protocols.ledger.model import Refused
+from protocols.ledger.operations.operation import AnyBody, Transfer
 
 RESTORED_WAIT_SECONDS = 25.0
 

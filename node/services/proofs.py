@@ -8,14 +8,14 @@ from pathlib import Path
 import trio
 
 from identity.errors import EconodeError
-from node.audit import prove as ledger_prove
-from node.audit.formed_proofs import prove_formed
-from node.audit.light_files import describe
-from node.audit.proven import About, Proven, ProvenItem, Trust, make_document
+from node.ledger.audit import prove as ledger_prove
+from node.ledger.audit.formed_proofs import prove_formed
+from node.ledger.audit.light_files import describe
+from node.ledger.audit.proven import About, Proven, ProvenItem, Trust, make_document
 from node.problem import Problem
 from node.schemas.proofs import ProofChecked
 from protocols.genesis import Genesis
-from protocols.light import decode_bundle, encode_bundle, make_anchor, verify_bundle
+from protocols.ledger.proofs.light import decode_bundle, encode_bundle, make_anchor, verify_bundle
 
 
 class ProofService:

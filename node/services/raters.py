@@ -5,9 +5,9 @@ from heapq import nlargest
 from crdt import directory
 from crdt.items import Data
 from crdt.replica import ReplicaFull
+from node.network.replication.outbox import OutboxFull
+from node.network.replication.peer_logs import LogClosed
 from node.place import NodeContext
-from node.replication.outbox import OutboxFull
-from node.replication.peer_logs import LogClosed
 
 RATERS_MAX = 128
 """The most buyers whose ratings are read: those with the most credits."""

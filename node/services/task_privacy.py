@@ -23,15 +23,15 @@ from crdt.facts import (
     WorkRevealed,
     load_own_fact,
 )
-from node.consensus.listeners import Woken
+from node.network.replication.recipients import RecipientBook
+from node.pbft.listeners import Woken
 from node.place import NodeContext, Place
-from node.replication.recipients import RecipientBook
 from node.services.deliveries import Deliveries
 from node.services.files import Files
-from protocols.blob_messages import BlobOffer
 from protocols.bounded import put_newest
-from protocols.economy.model import Task
-from protocols.economy.operations.operation import OpenTasks
+from protocols.ledger.model import Task
+from protocols.ledger.operations.operation import OpenTasks
+from protocols.network.blob_messages import BlobOffer
 from protocols.pbft.pool import Request
 from protocols.step import Executed, Transferred
 

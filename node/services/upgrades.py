@@ -13,8 +13,8 @@ from node.schemas.refusals import explain_reason
 from node.schemas.service import Executed
 from node.services.orders import order_fact
 from node.version import get_version
-from protocols.economy.operations.upgrades import ConsentUpgrade
-from protocols.economy.semantics import SUPPORTED, VERSIONS
+from protocols.ledger.operations.upgrades import ConsentUpgrade
+from protocols.ledger.semantics import SUPPORTED, VERSIONS
 
 _PARTNERS_MAX = 100
 _ASK_SECONDS_MAX = 5.0

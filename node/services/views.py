@@ -15,9 +15,9 @@ from crdt.log import compute_root
 from crdt.reputation import compute_weight
 from identity import schema
 from identity.keys import compute_peer_id, parse_peer_id
-from node.consensus.driver import read_clock_ms
 from node.ledger.views import ViewWatch
 from node.pages import cut_page
+from node.pbft.driver import read_clock_ms
 from node.place import Place
 from node.problem import not_found
 from node.schemas import views as service

@@ -6,9 +6,9 @@ from identity.keys import parse_peer_id
 from node.place import Place
 from node.schemas.service import Executed
 from node.services.orders import order_fact, require_rules
-from protocols.economy.operations.members import TakePlace, VoteMember
-from protocols.economy.semantics import SUPPORTED
-from protocols.named_rules import SINCE
+from protocols.ledger.named_rules import SINCE
+from protocols.ledger.operations.members import TakePlace, VoteMember
+from protocols.ledger.semantics import SUPPORTED
 
 
 class VoteService:

@@ -9,12 +9,12 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
-from protocols.committee import Committee
-from protocols.economy.checking import WAYS
-from protocols.economy.model import Duty
-from protocols.economy.operations.votes import SealedAnswers
-from protocols.economy.state import EconomyState
-from protocols.votes.sealing import compute_vote_commitment, hide
+from protocols.ledger.checking import WAYS
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.votes import SealedAnswers
+from protocols.ledger.state import EconomyState
+from protocols.pbft.committee import Committee
+from protocols.tasks.votes.sealing import compute_vote_commitment, hide
 
 
 def select_offerable(

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 
 from crdt.facts import AnyPhase
 from crdt.facts.auctions import AuctionPhase
-from protocols.economy.operations.auctions import (
+from protocols.ledger.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
     CommitAuctionBid,
@@ -17,9 +17,9 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import Held, Operation
-from protocols.economy.operations.solutions import SubmitSolution
-from protocols.economy.state import EconomyState
+from protocols.ledger.operations.operation import Held, Operation
+from protocols.ledger.operations.solutions import SubmitSolution
+from protocols.ledger.state import EconomyState
 
 PARTIES_MAX = 256
 """The most accounts that one inventory names (`Held.parties`)."""

@@ -49,10 +49,9 @@ from protocols.auction.commit_reveal import (
     compute_score_commitment,
     compute_work_commitment,
 )
-from protocols.committee import Committee
-from protocols.economy.duties import make_duty
-from protocols.economy.model import Duty, Task
-from protocols.economy.operations.operation import (
+from protocols.ledger.duties import make_duty
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.operations.operation import (
     ITEMS_MAX,
     AnyBody,
     BidCommitment,
@@ -68,22 +67,23 @@ from protocols.economy.operations.operation import (
     WorkCommitment,
     WorkOpening,
 )
-from protocols.economy.operations.tasks import (
+from protocols.ledger.operations.tasks import (
     Beat,
     Heartbeat,
     RevealScores,
     ScoreOpening,
 )
-from protocols.economy.operations.votes import (
+from protocols.ledger.operations.votes import (
     AnswersOpening,
     OpenAnswers,
     SealAnswers,
 )
-from protocols.economy.state import EconomyState
-from protocols.economy.tasks.spot import list_disputes
-from protocols.economy.tasks.strikes import drop_struck, is_struck
-from protocols.economy.tasks.verification import NO_FILE
-from protocols.votes.sealing import derive_salt
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_rules.spot import list_disputes
+from protocols.ledger.task_rules.strikes import drop_struck, is_struck
+from protocols.ledger.task_rules.verification import NO_FILE
+from protocols.pbft.committee import Committee
+from protocols.tasks.votes.sealing import derive_salt
 
 
 @dataclass(frozen=True, slots=True)
@@ -132,7 +132,7 @@ class Findings:
     - `receipts`: members' receipts for the results that it delivers, by task.
     - `beats`: the progress (ppm) of each task whose heartbeat is due now.
     - `away`: capabilities that cannot run now, for which it does not bid.
-    - `answers`: its answers to voted tasks, packed by `protocols/votes/answers.py`.
+    - `answers`: its answers to voted tasks, packed by `protocols/tasks/votes/answers.py`.
     - `loads`: the workload of each capability; without an entry it bids on everything.
     - `samples`: its results in spot checks, by `spot.make_run_key`.
     - `undelivered`: tasks whose returned files the members did not accept.

@@ -7,7 +7,7 @@ phase.
 from collections.abc import Iterable, Iterator
 
 from crdt.facts import Phase
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     AnyBody,
     CommitBids,
     CommitWork,
@@ -16,18 +16,18 @@ from protocols.economy.operations.operation import (
     RevealBids,
     RevealWork,
 )
-from protocols.economy.operations.samples import OpenRechecks, OpenSamples
-from protocols.economy.operations.tasks import (
+from protocols.ledger.operations.samples import OpenRechecks, OpenSamples
+from protocols.ledger.operations.tasks import (
     AcceptWork,
     Heartbeat,
     RevealScores,
 )
-from protocols.economy.operations.votes import (
+from protocols.ledger.operations.votes import (
     AskVoters,
     OpenAnswers,
     SealAnswers,
 )
-from protocols.economy.state import EconomyState
+from protocols.ledger.state import EconomyState
 
 Said = tuple[str, bytes, int]
 """The duty that a submitted item fulfils: its kind, task and round."""

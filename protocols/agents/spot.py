@@ -18,21 +18,21 @@ from msgspec.structs import replace
 from crdt.facts.samples import ComparedItem, Comparison, encode_item_set
 from crdt.log import compute_path, compute_root
 from econode.formats.pack_format import LEFT_OUT
-from protocols.economy import sampling
-from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Task, get_result
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.samples import (
+from protocols.genesis import PPM
+from protocols.ledger import sampling
+from protocols.ledger.checking.tolerance import list_dissents
+from protocols.ledger.model import Task, get_result
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.samples import (
     OPENINGS_MAX,
     OpenRechecks,
     OpenSamples,
     RecheckOpening,
     SampleOpening,
 )
-from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.tasks.packs import summarize_leaves
-from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
-from protocols.genesis import PPM
+from protocols.ledger.operations.tasks import AcceptWork
+from protocols.ledger.task_rules.packs import summarize_leaves
+from protocols.ledger.task_rules.spot import list_disputes, make_claimed_leaf
 
 RunName = tuple[bytes, int, int]
 """Identifies a checker's run: the task, its round, and a step. The step is 0 for the sample, 1 for

@@ -23,13 +23,13 @@ from typing import Protocol
 
 from crdt.facts import OfferedQuote
 from crdt.facts.auctions import AuctionKind, BundleBid, Direction, Pricing
+from econode.agents.pricing import JobToPrice
 from econode.formats.fuel import INCLUDED_S
 from econode.formats.pack_format import compute_item_bytes
-from econode.selling.pricing import JobToPrice
 from identity.schema import U63_MAX
-from protocols.economy.model import Duty
-from protocols.economy.task_terms import compute_time_price
 from protocols.genesis import PPM
+from protocols.ledger.model import Duty
+from protocols.ledger.task_terms import compute_time_price
 
 KIB = 1024
 MIB = 1024 * KIB

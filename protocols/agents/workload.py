@@ -14,9 +14,9 @@ from msgspec import UnsetType
 from crdt.facts.resources import Amounts, Needs, is_within
 from crdt.facts.tasks import SLOTS_MAX
 from econode.formats.pack_format import compute_item_bytes
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.genesis import Parameters
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 
 PREFETCH_MS = 2_000
 """The work to keep queued for each worker, so that it does not idle during the next auction."""

@@ -1,6 +1,6 @@
 """The file that proves an auction's result to anybody, offline.
 
-It holds the network's genesis, and a light proof (`protocols/light.py`) of the one ledger record
+It holds the network's genesis, and a light proof (`protocols/ledger/proofs/light.py`) of the one ledger record
 (fact) that contains the result and all its inputs. The reader verifies the proof from an anchor: a
 committee that it already trusts. A reader without an anchor starts from the genesis in the file. It
 must then compare the genesis' digest, the network id, with the id that it expects.
@@ -15,8 +15,15 @@ from identity import schema
 from identity.errors import InvalidSchema
 from protocols.auction.verify import verify_auction, verify_award
 from protocols.genesis import GENESIS_BYTES_MAX, Genesis
-from protocols.light import BUNDLE_BYTES_MAX, Anchor, Bundle, Proven, make_anchor, verify_bundle
-from protocols.proof_file import unwrap, wrap
+from protocols.ledger.proofs.light import (
+    BUNDLE_BYTES_MAX,
+    Anchor,
+    Bundle,
+    Proven,
+    make_anchor,
+    verify_bundle,
+)
+from protocols.ledger.proofs.proof_file import unwrap, wrap
 
 FORMAT = "econode/auction-result"
 VERSION = 1

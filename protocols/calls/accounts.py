@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from identity.schema import U63, Key
 from protocols.calls.rates import MICRO
-from protocols.economy.books import Books
-from protocols.economy.cells.rules import PREPAID_DEPOSIT, SERIES_UNIT, count_prepaid
-from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
+from protocols.ledger.books import Books
+from protocols.ledger.cells.rules import PREPAID_DEPOSIT, SERIES_UNIT, count_prepaid
+from protocols.ledger.operations.tabs import STATEMENT_BYTES_MAX
 
 PURPOSE = b"econode/debts/v1"
 """The `purpose` field of a `prepay` operation that settles a total on account."""

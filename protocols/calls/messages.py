@@ -15,7 +15,7 @@ from identity import cbor, schema
 from identity.schema import U63, Digest
 from protocols.calls.metering import CONTEXT_MAX, Limits
 from protocols.calls.rates import RATE_MAX, Rates
-from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
+from protocols.ledger.operations.tabs import STATEMENT_BYTES_MAX
 
 FEATURE = "calls"
 """The last part of the stream's protocol id."""

@@ -9,7 +9,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from protocols.calls.tabs import UNSPENT_MAX
-from protocols.economy.tabs.rules import TAB_DEPOSIT, TERM_MS
+from protocols.ledger.tabs.rules import TAB_DEPOSIT, TERM_MS
 
 FUNDED_MAX = 16
 """The most sellers whose tabs are funded ahead."""

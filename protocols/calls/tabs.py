@@ -14,9 +14,9 @@ from identity.errors import InvalidSchema, InvalidSignature
 from identity.keys import PrivateKey
 from identity.schema import U63, Key
 from protocols.calls.rates import MICRO
-from protocols.economy.books import Books
-from protocols.economy.cells.rules import SERIES_UNIT, count_prepaid
-from protocols.economy.operations.tabs import STATEMENT_BYTES_MAX
+from protocols.ledger.books import Books
+from protocols.ledger.cells.rules import SERIES_UNIT, count_prepaid
+from protocols.ledger.operations.tabs import STATEMENT_BYTES_MAX
 
 PURPOSE = b"econode/calls/v1"
 """The `purpose` field of a `prepay` operation that pays for calls."""

@@ -13,8 +13,8 @@ from collections.abc import Iterable
 from identity import envelope
 from identity.envelope import Statement
 from identity.errors import InvalidSchema
-from protocols.committee import Committee
 from protocols.messages import COMMIT_KIND, VOTE_BYTES_MAX, Commit, Propose, decode_vote
+from protocols.pbft.committee import Committee
 from protocols.pbft.quorum import Check
 
 STALE_MS_MAX = 1_000

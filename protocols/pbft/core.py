@@ -25,7 +25,6 @@ from identity import envelope, schema
 from identity.envelope import Context, Statement
 from identity.errors import InvalidBytes, InvalidSchema
 from identity.keys import PrivateKey
-from protocols.committee import Committee
 from protocols.messages import (
     BATCH_BYTES_MAX,
     BATCH_OPERATIONS_MAX,
@@ -45,6 +44,7 @@ from protocols.messages import (
 from protocols.pbft.application import Application
 from protocols.pbft.checkpoint import SNAPSHOT_CHECKPOINTS, Checkpoints
 from protocols.pbft.clock import ClockReadings
+from protocols.pbft.committee import Committee
 from protocols.pbft.epoch import find_end, note_end
 from protocols.pbft.heads import Heads
 from protocols.pbft.memory import Memory

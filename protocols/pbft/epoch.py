@@ -1,7 +1,7 @@
 """Detects the end of an epoch, the period between two changes of a committee's membership.
 
 An epoch ends with the batch that decides the next members (see
-`protocols/economy/members/membership.py`). The epoch's consensus core runs on until a quorum has
+`protocols/ledger/members/membership.py`). The epoch's consensus core runs on until a quorum has
 signed the log's head at that batch; then `protocols/router.py` enters the next epoch with a new
 core.
 """
@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from identity.certificate import Certificate
-from protocols.committee import Committee
 from protocols.pbft.application import Application
+from protocols.pbft.committee import Committee
 from protocols.step import Persist
 
 if TYPE_CHECKING:

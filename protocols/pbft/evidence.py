@@ -12,8 +12,7 @@ from dataclasses import dataclass
 from crdt.log import Head
 from identity import cbor, envelope, schema
 from identity.errors import InvalidSchema
-from protocols.committee import Committee
-from protocols.economy.operations.operation import EVIDENCE_BYTES_MAX
+from protocols.ledger.operations.operation import EVIDENCE_BYTES_MAX
 from protocols.messages import (
     NEW_VIEW_KIND,
     VIEW_CHANGE_KIND,
@@ -25,6 +24,7 @@ from protocols.messages import (
     PrePrepare,
     ViewChange,
 )
+from protocols.pbft.committee import Committee
 
 _KINDS: dict[
     str, type[PrePrepare | Prepare | Commit | Checkpoint | Head | ViewChange | NewView]

@@ -3,17 +3,17 @@ that they certified.
 
 An epoch is the period between two changes of membership. Its "end" is a log entry that names the
 next members, certified by the outgoing members. So a chain of ends proves the membership without
-any batches (`protocols/light.py`).
+any batches (`protocols/ledger/proofs/light.py`).
 """
 
 from collections.abc import Iterable
 from typing import TYPE_CHECKING
 
 from identity import schema
-from protocols import light
-from protocols.committee import Committee
-from protocols.light import EpochEnd
+from protocols.ledger.proofs import light
+from protocols.ledger.proofs.light import EpochEnd
 from protocols.messages import EPOCH_END_BYTES_MAX, AskState, OfferState
+from protocols.pbft.committee import Committee
 from protocols.step import EndsProven, Send, Step
 
 if TYPE_CHECKING:

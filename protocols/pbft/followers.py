@@ -6,7 +6,7 @@ next `Status` message, up to a second later, which would delay every auction. Ea
 notified by f+1 members, one more than may be faulty.
 """
 
-from protocols.committee import Committee
+from protocols.pbft.committee import Committee
 
 FOLLOWERS_MAX = 4_096
 STATUS_VALID_MS = 3_000

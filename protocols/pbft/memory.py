@@ -13,7 +13,7 @@ In a committee of one or two, no quorum can move on without the member:
 - A member of a committee of two moves to a view in which it has signed nothing. Every committed
   batch needed the other's vote, so the other's VIEW-CHANGE carries all that must be kept.
 - The only member stays silent until `end_wait`. Its node calls that once it has fetched what the
-  committee's followers hold (`node/features/ledger/recovery/`).
+  committee's followers hold (`node/ledger/recovery/`).
 """
 
 from typing import TYPE_CHECKING

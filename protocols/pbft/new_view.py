@@ -12,7 +12,6 @@ from crdt.log import HEAD_KIND, Head
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.errors import InvalidSchema
-from protocols.committee import Committee
 from protocols.messages import (
     CERTIFICATE_BYTES_MAX,
     CHECKPOINT_KIND,
@@ -27,6 +26,7 @@ from protocols.messages import (
     ViewChange,
     compute_batch_digest,
 )
+from protocols.pbft.committee import Committee
 from protocols.pbft.quorum import Check
 
 NULL_DIGEST = compute_batch_digest(0, ())

@@ -9,7 +9,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 
-from protocols.economy.operations.operation import Operation
+from protocols.ledger.operations.operation import Operation
 
 POOL_OPERATIONS_MAX = 20_000
 TURN_OPERATIONS_MAX = 64

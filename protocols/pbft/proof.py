@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 from identity import envelope
 from identity.errors import InvalidCertificate
-from protocols.committee import Committee
 from protocols.messages import COMMIT_KIND, VOTE_BYTES_MAX, Commit, decode_vote
+from protocols.pbft.committee import Committee
 from protocols.pbft.quorum import Check
 
 

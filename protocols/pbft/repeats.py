@@ -7,7 +7,7 @@ committee that is merely slow spends its time on repeats, and stays slow
 
 from collections import Counter
 
-from protocols.committee import Committee
+from protocols.pbft.committee import Committee
 
 
 def stretch(pause_ms: int, committee: Committee) -> int:

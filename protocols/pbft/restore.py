@@ -8,8 +8,8 @@ from collections.abc import Iterable
 
 from identity import cbor, envelope, schema
 from identity.certificate import Certificate
-from protocols.committee import Committee
 from protocols.messages import FRAME_BYTES_MAX, VOTE_BYTES_MAX, Checkpoint, PrePrepare, Propose
+from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core, Load
 from protocols.pbft.slot import Prepared, PreparedRow, Proposal
 from protocols.pbft.view_change import ViewRow

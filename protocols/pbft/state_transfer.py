@@ -1,5 +1,5 @@
 """State transfer: how a member that is far behind gets the state instead of all batches (section
-4.6 of Castro and Liskov's paper, with the tree of `protocols/state_tree.py`).
+4.6 of Castro and Liskov's paper, with the tree of `protocols/ledger/proofs/state_tree.py`).
 
     idle ──behind──► asking ──offers──► fetching ──last chunk──► the state is loaded
                        ▲                    │ no source is left
@@ -26,9 +26,16 @@ from typing import TYPE_CHECKING
 from identity import schema
 from identity.certificate import Certificate
 from identity.errors import InvalidBytes, InvalidCertificate, InvalidSchema
-from protocols.committee import Committee
-from protocols.economy.semantics import SUPPORTED
-from protocols.light import EpochEnd
+from protocols.ledger.proofs.light import EpochEnd
+from protocols.ledger.proofs.state_tree import (
+    StateTree,
+    compute_digest,
+    count_chunks,
+    cut,
+    hash_chunks,
+    is_chunk,
+)
+from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import (
     CERTIFICATE_BYTES_MAX,
     CHECKPOINT_KIND,
@@ -41,17 +48,10 @@ from protocols.messages import (
     OfferState,
 )
 from protocols.pbft.checkpoint import Diverged
+from protocols.pbft.committee import Committee
 from protocols.pbft.epoch import Entry, note_end
 from protocols.pbft.followed import Followed
 from protocols.pbft.followers import FOLLOWERS_MAX
-from protocols.state_tree import (
-    StateTree,
-    compute_digest,
-    count_chunks,
-    cut,
-    hash_chunks,
-    is_chunk,
-)
 from protocols.step import ChunkFetched, Fault, Persist, Send, Step, TransferBegun, Transferred
 
 if TYPE_CHECKING:

@@ -31,7 +31,7 @@ LINK_GRACE_MS = 100
 EARLY_PAUSE_MS = 4_000
 STANDSTILL_MS_MAX = 3_000
 """How long a primary may keep dating its batches earlier than a deadline that has expired. With
-old clock readings it could otherwise fake an outage (`protocols/economy/outages.py`)."""
+old clock readings it could otherwise fake an outage (`protocols/ledger/outages.py`)."""
 LAG_MS_MAX = 1_000
 """The most by which the next deadline may be overdue for a standstill to count as ended."""
 

@@ -6,12 +6,12 @@ import pytest
 import trio
 
 from node.agents.agent import Agent
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.executor import Executor, Limits
 from node.home.config import Config
-from node.work.executor import Executor, Limits
-from protocols.economy.operations.operation import Offer, Transfer
-from tests.economy.town import Town
-from tests.economy.world import digest
+from protocols.ledger.operations.operation import Offer, Transfer
+from tests.ledger.rules.town import Town
+from tests.ledger.rules.world import digest
 
 
 def make_agent(town, submitted, tmp_path):

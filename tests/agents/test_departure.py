@@ -9,9 +9,9 @@ from crdt import facts
 from node.agents import departure
 from node.agents.runs import Runs
 from protocols.agents.plan import Failure, Rejection
-from protocols.economy.operations.operation import Offer
-from tests.economy.spot_town import SpotTown
-from tests.economy.town import Town
+from protocols.ledger.operations.operation import Offer
+from tests.ledger.rules.spot_town import SpotTown
+from tests.ledger.rules.town import Town
 
 
 class _Stopping:

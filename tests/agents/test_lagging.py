@@ -8,11 +8,11 @@ import trio.testing
 
 from crdt import facts
 from node.agents.agent import Agent
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.executor import Executor, Limits
 from node.home.config import Config
-from node.work.executor import Executor, Limits
-from protocols.economy.operations.operation import RevealBids
-from tests.economy.town import Town
+from protocols.ledger.operations.operation import RevealBids
+from tests.ledger.rules.town import Town
 
 
 @pytest.mark.parametrize(("lag_ms", "kinds"), [(1_500, [RevealBids]), (60_000, [])])

@@ -15,23 +15,23 @@ from crdt.facts import TaskTerms
 from crdt.facts.resources import Needs, Resources
 from econode.machine import machine_size
 from identity.keys import compute_peer_id
-from node.agents.offers import Offers, list_capabilities
+from node.agents.capabilities import Offers, list_capabilities
 from node.agents.trials import Trials
+from node.agents.work import admission
+from node.agents.work.admission import Admission, read_resources
+from node.agents.work.context import NO_TASK, RunContext
+from node.agents.work.executor import Completed, Executor, Limits, Reason
 from node.home import config
 from node.home.capability import pair_judges
 from node.home.config_checks import check_config
 from node.machine import gpus
 from node.problem import Problem
 from node.schemas.needs import read_avoided, read_needs, split_needs
-from node.work import admission
-from node.work.admission import Admission, read_resources
-from node.work.context import NO_TASK, RunContext
-from node.work.executor import Completed, Executor, Limits, Reason
 from protocols.agents.plan import are_offer_details_current, make_offer
 from protocols.agents.workload import Load, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
-from tests.economy.town import Town
-from tests.economy.world import CAPABILITY
+from tests.ledger.rules.town import Town
+from tests.ledger.rules.world import CAPABILITY
 
 GB, GIB = 10**9, 1 << 30
 ME, FRIEND, STRANGER = (bytes([n] * 32) for n in (1, 2, 3))

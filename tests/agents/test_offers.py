@@ -6,9 +6,9 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from node.agents.offers import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, Offers
+from node.agents.capabilities import LATE_SECONDS_MAX, LEASE_SECONDS, LOOK_SECONDS, Offers
+from node.agents.work.executor import Executor, Limits
 from node.home.config import Capability, Config
-from node.work.executor import Executor, Limits
 
 ME = b"m" * 32
 OWN = Capability(name="own", kind="command", target=("cat",))

@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 import econode
 from crdt import facts
-from econode.selling.pricing import HUNG_MAX, JobToPrice, ServedPrice, make_price_reply
-from node.agents.offers import make_cost
-from node.features.tasks.offers.commands.price import read_price_option
+from econode.agents.pricing import HUNG_MAX, JobToPrice, ServedPrice, make_price_reply
+from node.agents.capabilities import make_cost
+from node.agents.offers.commands.price import read_price_option
 from node.home.config_file import list_missing, load_config
 from node.home.own_strategies import choose_strategy
 from node.problem import Problem
@@ -29,7 +29,7 @@ from protocols.agents.own_prices import (
     make_bid,
 )
 from protocols.agents.plan import Findings
-from tests.economy.town import Town
+from tests.ledger.rules.town import Town
 from tests.waiting import wait_until
 
 CAT = '[[capability]]\nname = "cat"\nkind = "command"\ntarget = ["cat"]\n'

@@ -9,13 +9,13 @@ import trio.testing
 
 from crdt import facts
 from node.agents.agent import Agent
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.executor import Executor, Failed, Limits, Reason
 from node.home.config import Config
-from node.replication.async_blob_store import AsyncBlobStore
-from node.replication.blob_store import BlobStore
-from node.work.executor import Executor, Failed, Limits, Reason
+from node.network.replication.async_blob_store import AsyncBlobStore
+from node.network.replication.blob_store import BlobStore
 from protocols.agents.plan import Output, Rejection
-from tests.economy.town import Town
+from tests.ledger.rules.town import Town
 
 RIGHT = Output(hashlib.sha256(b"right").digest(), 5)
 REJECTED = Failed(Reason.CRASHED, "bad input", rejection="exit 2")
@@ -84,7 +84,7 @@ class Winner:
 @pytest.fixture(autouse=True)
 def town_clock(monkeypatch):
     """The town's time lies in the past, where every run would be late."""
-    monkeypatch.setattr("node.work.patience.read_clock_ms", lambda: 0)
+    monkeypatch.setattr("node.agents.work.patience.read_clock_ms", lambda: 0)
 
 
 @pytest.mark.parametrize(("gives", "agreed"), [(b"right", RIGHT), (REJECTED, Rejection("exit 2"))])

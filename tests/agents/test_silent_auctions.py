@@ -6,11 +6,11 @@ import pytest
 import trio
 
 from node.agents.agent import Agent
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.executor import Executor, Limits
 from node.home.config import Config
-from node.work.executor import Executor, Limits
-from protocols.economy.operations.operation import Inventory
-from tests.economy.town import Town
+from protocols.ledger.operations.operation import Inventory
+from tests.ledger.rules.town import Town
 
 
 def start_member(town, nursery, tmp_path):

@@ -16,7 +16,7 @@ from protocols.agents.strategies import (
     truthful,
     underbid,
 )
-from protocols.agents.wants import Want, find_want
+from protocols.extras.wants import Want, find_want
 
 SEALED = ("first_price", "vickrey", "multi_unit", "combinatorial", "call")
 

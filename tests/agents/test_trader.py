@@ -2,18 +2,18 @@
 
 import pytest
 
-from protocols.agents.plan_auctions import Trader
 from protocols.agents.strategies import cost_plus, truthful
-from protocols.agents.wants import Want
-from protocols.economy.operations.auctions import (
+from protocols.extras.plan_auctions import Trader
+from protocols.extras.wants import Want
+from protocols.ledger.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
     OpenAuction,
     PlaceBid,
     RevealAuctionBid,
 )
-from tests.economy.auction_commands import make_terms
-from tests.economy.world import FREE, World, digest
+from tests.ledger.rules.auction_commands import make_terms
+from tests.ledger.rules.world import FREE, World, digest
 
 LEFT = {"w": 5}
 

@@ -8,15 +8,15 @@ import trio
 
 from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
 from node.agents.runs import Runs
-from node.work.pace import RunTracker
-from node.work.patience import repeat
-from protocols.agents.leases import choose_terms
+from node.agents.work.pace import RunTracker
+from node.agents.work.patience import repeat
 from protocols.agents.plan import Failure, Output, make_offer
 from protocols.agents.strategies import Cost, view_duty
 from protocols.agents.workload import Load, assess
 from protocols.genesis import Parameters
-from tests.economy.town import Town
-from tests.economy.world import CAPABILITY, World, digest
+from protocols.tasks.leases import choose_terms
+from tests.ledger.rules.town import Town
+from tests.ledger.rules.world import CAPABILITY, World, digest
 
 
 def make_duty(semantics, kind="bid", **terms):
@@ -111,7 +111,7 @@ async def test_a_service_that_stays_away_does_not_hold_a_long_lease(autojump_clo
 
 async def start_endless_run(nursery, monkeypatch):
     world, duty = make_duty(5, "work", lease_ms=20_000)
-    monkeypatch.setattr("node.work.patience.read_clock_ms", lambda: world.time_ms)
+    monkeypatch.setattr("node.agents.work.patience.read_clock_ms", lambda: world.time_ms)
     place, kept = SimpleNamespace(chain=SimpleNamespace(state=world.state)), []
     runs = Runs(place, lambda *_: None, lambda: None, 4)
     assert runs.start(nursery, duty, lambda _: trio.sleep_forever(), lambda _, it: kept.append(it))

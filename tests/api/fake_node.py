@@ -21,33 +21,34 @@ from crdt.document import Document
 from crdt.facts import COMMON, Fact, Move
 from crdt.stake import StakeView
 from identity import keys
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
+from node.agents.work.hirers import Hirers
 from node.api.server import Api, bind
-from node.features.extras.auctions.service import AuctionService
-from node.features.extras.cells.service import CellService
-from node.features.extras.hooks.book import HookBook
-from node.features.extras.market.service import MarketService
-from node.features.extras.market.variables import VariableService
-from node.features.joining.data.service import DataService
-from node.features.pooling.partners.awards import AwardBook
-from node.features.pooling.partners.schemas import Awards, Standings
-from node.features.pooling.partners.standings import StandingView
-from node.features.tasks.history.service import HistoryService
-from node.features.tasks.jobs.service import Jobs
-from node.features.tasks.tasks.planner import TaskPlanner
-from node.features.tasks.tasks.schemas import Rated, TaskLog
+from node.extras.auctions.service import AuctionService
+from node.extras.cells.service import CellService
+from node.extras.data.service import DataService
+from node.extras.hooks.book import HookBook
+from node.extras.market.service import MarketService
+from node.extras.market.variables import VariableService
 from node.grants.book import GrantBook
 from node.home.config import Config
 from node.home.config_file import load_config
 from node.home.folder import Home, NodeInfo
+from node.monitoring.partners.awards import AwardBook
+from node.monitoring.partners.schemas import Awards, Standings
+from node.monitoring.partners.standings import StandingView
 from node.pages import cut_page
 from node.problem import Problem, not_found
 from node.schemas import service
 from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers
-from node.work.hirers import Hirers
-from protocols.committee import compute_faults, compute_quorum
+from node.tasks.history.service import HistoryService
+from node.tasks.jobs.service import Jobs
+from node.tasks.planner import TaskPlanner
+from node.tasks.schemas import Rated, TaskLog
 from protocols.genesis import Genesis
+from protocols.pbft.committee import compute_faults, compute_quorum
+from tests.agents.offers.fake import FakeOffers
 from tests.api.fake_answers import FakeAnswers
 from tests.api.fake_jobs import FakeJobs
 from tests.api.fake_proofs import FakeProofs
@@ -55,14 +56,13 @@ from tests.api.fake_stores import FakeGrantStore, FakeHookStore
 from tests.api.fake_upgrades import FakeUpgrades
 from tests.api.fake_views import CAPABILITY, FakeViews, parse_peer
 from tests.api.fake_votes import FakeVotes
-from tests.features.auctions.fake import FakeAuctions
-from tests.features.cells.fake import FakeCells
-from tests.features.crossings.fake import FakeCrossings
-from tests.features.history.fake import FakeHistory
-from tests.features.invitations.fake import FakeInvitations
-from tests.features.market.fake import FakeMarket
-from tests.features.offers.fake import FakeOffers
+from tests.extras.auctions.fake import FakeAuctions
+from tests.extras.cells.fake import FakeCells
+from tests.extras.market.fake import FakeMarket
+from tests.ledger.crossings.fake import FakeCrossings
 from tests.ledger.peer_logs import PeerLogs
+from tests.membership.invitations.fake import FakeInvitations
+from tests.tasks.history.fake import FakeHistory
 
 
 class FakeNode(FakeViews):

@@ -1,6 +1,6 @@
 """The light proofs of the fake node."""
 
-from node.audit.proven import About, Proven
+from node.ledger.audit.proven import About, Proven
 from node.problem import Problem, not_found
 from node.schemas.proofs import ProofChecked
 

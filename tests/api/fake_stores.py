@@ -1,6 +1,6 @@
 """Files of a node that keep nothing."""
 
-from node.features.extras.hooks.records import Target
+from node.extras.hooks.records import Target
 from node.grants.records import Grant, Hold
 from node.grants.store import Changes
 
@@ -16,7 +16,7 @@ class FakeGrantStore:
 
 
 class FakeHookStore:
-    """Keeps nothing: tests/features/hooks/test_sending.py has the file."""
+    """Keeps nothing: tests/extras/hooks/test_sending.py has the file."""
 
     def read(self) -> list[Target]:
         return []

@@ -23,13 +23,11 @@ from identity import keys
 from node.api.committee_service import CommitteeService
 from node.api.node_service import NodeService
 from node.api.server import HEADER_BYTES_MAX, STREAMS_MAX, bind
-from node.features.extras.auctions.service import AuctionService
-from node.features.extras.market.service import MarketService
-from node.features.extras.market.variables import VariableService
-from node.features.ledger.crossings.service import CrossingService
-from node.features.ledger.evidence.service import EvidenceService
-from node.features.tasks.history.service import HistoryService
-from node.features.tasks.tasks.service import TaskService
+from node.extras.auctions.service import AuctionService
+from node.extras.market.service import MarketService
+from node.extras.market.variables import VariableService
+from node.ledger.crossings.service import CrossingService
+from node.ledger.evidence.service import EvidenceService
 from node.problem import TYPE_PREFIX, Problem
 from node.routes.route import JSON_BYTES_MAX
 from node.schemas import service
@@ -37,6 +35,8 @@ from node.schemas import views as service_views
 from node.schemas.facts import PEER_FIELDS
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
+from node.tasks.history.service import HistoryService
+from node.tasks.service import TaskService
 from tests.api.streams import open_stream
 from tests.waiting import until
 

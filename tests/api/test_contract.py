@@ -15,7 +15,7 @@ from schemathesis import GenerationMode
 from schemathesis.specs.openapi import checks
 
 from node.api.server import describe_api
-from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
+from node.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.config import Capability
 from tests.system.network import Network, wait_until
 
@@ -28,27 +28,27 @@ LEFT_OUT = {
     (
         "POST",
         "/v1/offers",
-    ): "it calls the port that it names: tests/features/offers/test_serve_on_nodes.py asks it",
-    ("POST", "/v1/hooks"): "the node calls what it names: tests/features/hooks/test_api.py asks it",
+    ): "it calls the port that it names: tests/agents/offers/test_serve_on_nodes.py asks it",
+    ("POST", "/v1/hooks"): "the node calls what it names: tests/extras/hooks/test_api.py asks it",
     (
         "POST",
         "/v1/actors",
-    ): "the node runs what it is given: tests/features/actors/test_on_nodes.py asks it",
+    ): "the node runs what it is given: tests/extras/actors/test_on_nodes.py asks it",
     (
         "POST",
         "/v1/files/fetches",
-    ): "it searches for seconds: tests/features/files/test_on_nodes.py asks it",
+    ): "it searches for seconds: tests/tasks/files/test_on_nodes.py asks it",
     (
         "POST",
         "/v1/models",
-    ): "the node calls what it names: tests/features/models/test_on_nodes.py asks it",
+    ): "the node calls what it names: tests/models/test_on_nodes.py asks it",
     (
         "GET",
         "/v1/memory/events",
-    ): "it does not end: tests/features/memory/test_on_nodes.py reads it",
+    ): "it does not end: tests/memory/test_on_nodes.py reads it",
     ("GET", "/v1/events"): "it does not end: tests/api/test_api.py reads it",
-    ("GET", "/v1/views/events"): "it does not end: tests/features/data/test_api.py reads it",
-    ("GET", "/v1/data/events"): "it does not end: tests/features/data/test_api.py reads it",
+    ("GET", "/v1/views/events"): "it does not end: tests/extras/data/test_api.py reads it",
+    ("GET", "/v1/data/events"): "it does not end: tests/extras/data/test_api.py reads it",
 }
 IN_VAIN = (":not-arrived", ":too-few-copies")
 """A request may wait for a made-up note, or for members that its space lacks."""

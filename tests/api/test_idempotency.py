@@ -20,7 +20,7 @@ from node.problem import Problem
 from node.schemas.answer import KEY_HEADER
 from node.schemas.kept import ANSWERS_KEPT_MAX, KeptAnswer
 from node.services.once import Begun
-from protocols.economy.operations.operation import Transfer, decode_operation
+from protocols.ledger.operations.operation import Transfer, decode_operation
 from tests.system.network import Network, wait_until
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes([7]) * 32).public)

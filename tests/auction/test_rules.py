@@ -15,7 +15,7 @@ from protocols.auction.open_prices import (
     compute_end,
     is_within,
 )
-from tests.economy.auction_commands import make_terms
+from tests.ledger.rules.auction_commands import make_terms
 
 NAMES = (b"a" * 32, b"b" * 32, b"c" * 32)
 SEEDS = tuple(bytes([i]) * 32 for i in range(2))

@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 
 from identity.keys import PrivateKey
-from protocols import evidence
-from tests.features.evidence.test_on_nodes import make_votes
+from protocols.ledger import evidence
+from tests.ledger.evidence.test_on_nodes import make_votes
 from tests.system.network import BOND, FREE, Network, RealNode, wait_until
 
 SECONDS = 90.0

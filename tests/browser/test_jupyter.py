@@ -13,8 +13,8 @@ from devnet.manifest import choose_ports
 from econode.machine.package_index import find_uv
 from node.home.folder import Home
 from tests.browser.conftest import DESK, require_browser
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.exec.test_on_nodes import User
+from tests.exec.test_on_nodes import User
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(1800)]  # it downloads JupyterLab

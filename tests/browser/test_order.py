@@ -2,8 +2,8 @@
 
 import pytest
 
+from tests.agents.offers.test_serve_on_nodes import Serving
 from tests.browser.pages import shoot, show
-from tests.features.offers.test_serve_on_nodes import Serving
 from tests.system.network import wait_until
 
 

@@ -12,12 +12,12 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from node.home.config_file import load_config
 from node.home.folder import Home
-from protocols.invitation import read_line
+from protocols.membership.invitation import read_line
 from tests.browser.conftest import require_browser
 from tests.browser.pages import PHONE, VIEWS, go, read_figure, shoot, show
 from tests.browser.test_usable import CONTRAST, NAMELESS
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.exec.test_on_nodes import User
+from tests.exec.test_on_nodes import User
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.system.network import wait_until
 
 TRAINING = r"printf '<b>epoch %s\n' 1 2; sleep 999"

@@ -9,12 +9,12 @@ from contextlib import closing
 import pytest
 import trio
 
-from node.consensus.vote_log import VoteLog
 from node.home.config import Config
 from node.home.config_file import load_settings
 from node.home.folder import Home
 from node.ledger import migrations
 from node.ledger.ledger import Ledger
+from node.pbft.vote_log import VoteLog
 from tests.cli.people import Person
 
 PASSPHRASE = "open sesame, please"

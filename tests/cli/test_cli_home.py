@@ -12,8 +12,8 @@ import pytest
 from crdt.facts.upgrades import SEMANTICS_MAX
 from identity import keys
 from node import cli
-from node.commands.governance import upgrade
 from node.home.folder import Home
+from node.membership.commands import upgrade
 from node.problem import Problem
 from tests.cli.people import ROOT, Person, make_environment, run
 

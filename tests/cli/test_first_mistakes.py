@@ -5,7 +5,7 @@ import pytest
 from econode.exec.place.refusals import explain_lack, explain_no_seller
 from econode.problem import Problem
 from node.commands.copying import complete_commands
-from node.features.pooling.exec.commands.connection import perform
+from node.exec.commands.connection import perform
 
 
 @pytest.mark.parametrize("words", [["status"], ["id"], ["config", "show"], ["ledger", "verify"]])
@@ -69,7 +69,7 @@ def test_a_file_of_the_project_is_not_offered_from_conda(tmp_path, monkeypatch, 
 
 def test_a_question_fits_the_terminal(monkeypatch, capsys):
     from node.commands.asking import explain_question
-    from node.features.joining.invitations.commands.sharing import _QUESTION
+    from node.membership.invitations.commands.sharing import _QUESTION
 
     monkeypatch.setenv("COLUMNS", "60")
     explain_question(_QUESTION)

@@ -19,7 +19,7 @@ from node.entry import main
 
 if __name__ == "__main__":
     from pathlib import Path
-    from econode.selling.workers import Workers
+    from econode.agents.workers import Workers
 
     workers = Workers("words:say", Path.cwd(), 1, 30)
     try:

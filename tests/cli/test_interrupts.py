@@ -44,7 +44,7 @@ def run_interrupted(founder, verb, where, *, in_callback=False):
     [
         (("status",), "econode"),
         (("status",), "typer"),
-        (("status",), "node.features.tasks.tasks.commands.task"),
+        (("status",), "node.tasks.commands.task"),
         (("status",), "node.client.client"),
         (("start", "--allow-single"), "node.main"),
         (("start", "--allow-single"), "libp2p"),

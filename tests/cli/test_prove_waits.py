@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from node.commands.ledgers.ledger import wait_certified
+from node.ledger.commands.ledger import wait_certified
 from node.problem import Problem
 
 EARLY = Problem("not-certified", "not yet")

@@ -5,14 +5,14 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
-from econode.formats.commands.queue_messages import QueueEntry
+from econode.exec.formats.queue_messages import QueueEntry
 from econode.schemas.commands import MachineQueue, QueuedJob, Queues
+from node.agents.work.executor import Executor, Limits
 from node.commands import asking
 from node.commands.admin import shutdown
-from node.features.pooling.exec.routes import DRAIN
-from node.features.pooling.runs import selling
+from node.exec.queue import selling
+from node.exec.routes import DRAIN
 from node.problem import Problem
-from node.work.executor import Executor, Limits
 from tests.cli.test_short_status import make
 
 RUNNING = make(QueuedJob, job="3f9a", name="ann", command="make", state="running", started=1)

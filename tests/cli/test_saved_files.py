@@ -8,8 +8,8 @@ from types import SimpleNamespace
 import pytest
 
 from identity.cbor import encode
-from node.audit.proof_files import check_result
 from node.home.folder import Home
+from node.ledger.audit.proof_files import check_result
 from node.problem import Problem
 from node.text.files import decode_text, explain_binary
 from node.text.outputs import is_replaced, write_output

@@ -12,9 +12,9 @@ from econode.schemas.commands import MachineQueue, Queues
 from econode.schemas.jobs import JobPage, JobShown
 from node.commands.status import network
 from node.commands.status.prepaid import list_call_rows
-from node.features.pooling.exec.routes import QUEUES
-from node.features.pooling.partners.routes import POOL
-from node.features.pooling.partners.schemas import Pool, PoolMachine
+from node.exec.routes import QUEUES
+from node.monitoring.partners.routes import POOL
+from node.monitoring.partners.schemas import Pool, PoolMachine
 from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 
 BOB = PoolMachine(

@@ -17,14 +17,14 @@ from econode.errors import TYPE_PREFIX
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import compute_peer_id
-from node.audit.verify import make_chain
-from node.consensus.account import find_rejected
-from protocols.committee import Committee
-from protocols.economy.operations.cells import NameWriter, WriteCell
-from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH, Operation
+from node.ledger.audit.verify import make_chain
+from node.pbft.account import find_rejected
 from protocols.genesis import Genesis, Member
+from protocols.ledger.operations.cells import NameWriter, WriteCell
+from protocols.ledger.operations.operation import OPERATION_KIND, STATEMENT_EPOCH, Operation
+from protocols.ledger.requests import parse_request
 from protocols.messages import Submit
-from protocols.requests import parse_request
+from protocols.pbft.committee import Committee
 from protocols.router import encode_frame
 from tests.pbft.world import COMMITTEE, NETWORK, World
 

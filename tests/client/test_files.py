@@ -7,7 +7,7 @@ from hypothesis import strategies as st
 import econode
 from econode.graphs import list_files
 from econode.plain_text import normalise_list
-from protocols.graphs.inputs import split
+from protocols.extras.graphs.inputs import split
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16", "utf-16-be", "utf-32"])

@@ -6,19 +6,20 @@ import random
 
 import pytest
 
-from econode.client import address, memory_wikis
-from econode.client.memory_archive import is_archive
-from econode.environments import launchers
-from econode.environments.lock_files import Platform, read_uv_lock
+from econode.client import address
+from econode.exec.environments import launchers
+from econode.exec.environments.lock_files import Platform, read_uv_lock
+from econode.exec.folders.settings import find_settings
 from econode.exec.inputs.sources import read_inputs
-from econode.folders.settings import find_settings
 from econode.machine import package_index
 from econode.machine.environments import read_requirements
+from econode.memory import wikis as memory_wikis
+from econode.memory.archive import is_archive
 from econode.plain_text import NotText, decode, to_utf8
 from econode.problem import Problem
 from econode.project import ignoring, languages, wheelhouse
-from node.features.memory.memory.commands import notes
-from node.features.models.models.panels.questions import read_questions
+from node.memory.commands import notes
+from node.models.panels.questions import read_questions
 
 ENCODINGS = ["utf-8", "utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"]
 LINUX = Platform("linux", "x86_64", "3.11.0")

@@ -16,7 +16,7 @@ from scripted import PEER_ID, Scripted
 import econode
 from econode import errors
 from econode.exec.summary import Summary
-from tests.node.test_https_capability import write_certificate
+from tests.agents.work.test_https_capability import write_certificate
 
 STATUS = {"/v1/status": [(200, {"position": 3})]}
 KINDS = [

@@ -4,7 +4,7 @@ import random
 
 import pytest
 
-from econode.environments.script_imports import Need, find_need
+from econode.exec.environments.script_imports import Need, find_need
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ import econode
 from econode.client import request_line
 from econode.client.transport import finish
 from econode.client.websocket import Upgraded
-from econode.jobs.feeder import Feeder
+from econode.tasks.feeder import Feeder
 from tests.client.responses import OPENED
 from tests.client.scripted import Scripted
 from tests.waiting import wait_until

@@ -29,7 +29,7 @@ def run(code):
 
 def test_the_client_imports_and_seeks_its_node(tmp_path):
     done = run(
-        "import econode, econode.client.memory_files, econode.client.memory_exports\n"
+        "import econode, econode.memory.files, econode.memory.exports\n"
         f"econode.connect({str(tmp_path)!r}).memory('lab').recall('pump')"
     )
     assert "econode.errors.NotRunning" in done.stderr, done.stderr

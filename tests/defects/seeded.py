@@ -27,7 +27,7 @@ DEFECTS: dict[str, Defect] = {
         "ends_of_epochs_pruned",
         "what proves who followed the members of an epoch goes with its entries",
         (
-            "node.audit.prune:prune",
+            "node.ledger.audit.prune:prune",
             "await collect_ends(ledger, committee, position)",
             "()",
         ),
@@ -36,7 +36,7 @@ DEFECTS: dict[str, Defect] = {
         "border_closed_for_good",
         "no quorum opens a border that nobody renewed in time",
         (
-            "protocols.economy.members.reopenings:reopen",
+            "protocols.ledger.members.reopenings:reopen",
             "if len(agreeing) >= books.committee.q:",
             "if False:",
         ),
@@ -44,7 +44,7 @@ DEFECTS: dict[str, Defect] = {
     "node/test_links.py::test_who_is_allowed_later_is_answered_over_the_connection_there_is": make(
         "newcomer_unanswered",
         "who connected before its account was paid is heard and never answered",
-        ("node.links.transport:Transport._serve", "self._on_connected(peer)", "pass"),
+        ("node.network.links.transport:Transport._serve", "self._on_connected(peer)", "pass"),
     ),
     "api/test_idempotency.py::test_the_same_request_is_carried_out_once_and_answered_twice": make(
         "repetition_pays_twice",
@@ -58,7 +58,7 @@ DEFECTS: dict[str, Defect] = {
     "economy/test_retries.py::test_a_task_outlasts_what_is_away_for_a_while": make(
         "rounds_used_up_at_once",
         "a service that is away for seconds costs a task all its rounds",
-        ("protocols.economy.tasks.retries:end_round", "if not is_away:", "if True:"),
+        ("protocols.ledger.task_rules.retries:end_round", "if not is_away:", "if True:"),
     ),
 }
 """By the test that finds them, under tests/."""

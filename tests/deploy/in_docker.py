@@ -20,7 +20,7 @@ from pathlib import Path
 import pytest
 
 from tests.deploy import small_images
-from tests.features.exec.home_system import HomeSystem
+from tests.exec.home_system import HomeSystem
 from tests.system.network import ROOT, make_environment, wait_until
 from tests.system.pages import list_shown
 
@@ -275,7 +275,7 @@ def test_the_walls_hold_inside_that_peer(partner, tmp_path):
     shell(add_options(line, f"{mounts} {make_fuse_option(tmp_path)}"))
     partner.wait_bid()
     files = " ".join(
-        f"tests/containers/test_{name}.py"
+        f"tests/sandbox/containers/test_{name}.py"
         for name in ("walls", "programs", "program_watch", "shells_and_ports", "granted_folders")
     )
     printed = shell(

@@ -3,8 +3,8 @@
 import os
 from typing import NamedTuple
 
-from econode.formats.commands.container_paths import HOME
-from tests.containers.images import make_system
+from econode.exec.formats.container_paths import HOME
+from tests.sandbox.containers.images import make_system
 
 REPORT = r"""#!/bin/sh
 echo "name=$(id -un 2>/dev/null)"; echo "uid=$(id -u)"; echo "gid=$(id -g)"

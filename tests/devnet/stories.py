@@ -8,8 +8,8 @@ from dataclasses import replace
 
 from crdt.facts import AnyFact, Verification
 from devnet.history import History, HistoryEntry, Ordered
-from protocols.economy.state import OrderedOperation
-from tests.economy.world import World, digest
+from protocols.ledger.state import OrderedOperation
+from tests.ledger.rules.world import World, digest
 
 LIAR = "m1"
 TASKS = 3

@@ -7,16 +7,16 @@ from types import MethodType
 import pytest
 
 from devnet.byzantine import bid_dropper, copier, headlines, silent, slow_leader
-from node.consensus.driver import Driver
+from node.pbft.driver import Driver
 from protocols.agents.plan import Failure, Output
-from protocols.economy.model import Work
-from protocols.economy.operations.operation import BidCommitment, CommitBids
+from protocols.ledger.model import Work
+from protocols.ledger.operations.operation import BidCommitment, CommitBids
 from protocols.messages import FetchBatches, Votes
 from protocols.pbft.core import Core
 from protocols.pbft.pool import Pool
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Send
-from tests.economy.world import World as Economy
+from tests.ledger.rules.world import World as Economy
 from tests.pbft.world import COMMITTEE, World
 
 BID = CommitBids((BidCommitment(bytes(32), 1, None),))

@@ -8,15 +8,15 @@ from crdt import facts
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from devnet import invariants
 from devnet.byzantine import costs
-from protocols.agents.plan_auctions import Trader
-from protocols.economy.operations.auctions import (
+from protocols.extras.plan_auctions import Trader
+from protocols.ledger.operations.auctions import (
     CommitAuctionBid,
     OpenAuction,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import Transfer
+from protocols.ledger.operations.operation import Transfer
 from tests.devnet.stories import LIAR, Once, Recorder, bend, record
-from tests.economy.world import BOND
+from tests.ledger.rules.world import BOND
 
 
 def measure(world, name, role):

@@ -20,8 +20,8 @@ from devnet.orchestrator import Devnet
 from devnet.reporter import PlainReporter
 from devnet.selling import prepare_selling
 from node.home.config_edits import set_key
-from tests.containers.running import require_containers
-from tests.features.native.seller import needs_landlock
+from tests.functions.native.seller import needs_landlock
+from tests.sandbox.containers.running import require_containers
 from tests.system.network import econode
 
 pytestmark = [pytest.mark.full, needs_landlock]

@@ -6,7 +6,7 @@ from itertools import chain, count
 import pytest
 
 from devnet import manifest
-from node.agents.offers import list_capabilities
+from node.agents.capabilities import list_capabilities
 from node.home.capability import CapabilitySpec
 from node.home.config_file import load_config
 from node.problem import Problem

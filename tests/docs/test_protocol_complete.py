@@ -12,7 +12,7 @@ import msgspec
 import pytest
 from msgspec import inspect as types
 
-from protocols.economy.statefile import StateRecord
+from protocols.ledger.statefile import StateRecord
 from tests.docs.wire import DOCUMENTS, ROOT, describe_fields, list_structs
 
 STRUCTS = list_structs()

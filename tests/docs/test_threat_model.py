@@ -6,7 +6,7 @@ from math import comb
 
 import pytest
 
-from protocols.committee import compute_faults, compute_quorum
+from protocols.pbft.committee import compute_faults, compute_quorum
 from tests.docs.wire import ROOT
 
 TEXT = (ROOT / "docs" / "spec" / "threat-model.md").read_text(encoding="utf-8")

@@ -18,7 +18,7 @@ KINDS = [kind for _, union, _ in CHOICES for kind in get_args(union)]
 """Every message, operation, fact, item and record of the grammar."""
 MODULES = sorted(
     {kind.__module__ for kind in KINDS}
-    | {"protocols.genesis", "protocols.evidence", "crdt.moves", "crdt.log"}
+    | {"protocols.genesis", "protocols.ledger.evidence", "crdt.moves", "crdt.log"}
 )
 U63_MAX = (1 << 63) - 1
 

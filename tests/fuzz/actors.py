@@ -6,13 +6,13 @@ from typing import get_args
 from devnet.vectors.fixtures.places import CLIENT, NETWORK
 from identity import schema
 from identity.errors import InvalidBytes
-from node.links.framing import cut_frames
-from protocols.actors import signed
-from protocols.actors.deployment import Deployment
-from protocols.actors.messages import AboutActors, GroupClaim, Verb, pack
-from protocols.actors.records import Effect
+from node.network.links.framing import cut_frames
+from protocols.extras.actors import signed
+from protocols.extras.actors.deployment import Deployment
+from protocols.extras.actors.messages import AboutActors, GroupClaim, Verb, pack
+from protocols.extras.actors.records import Effect
 from protocols.router import decode_frame, encode_frame
-from tests.features.actors.one_host import GUEST, OWNER, OneHost
+from tests.extras.actors.one_host import GUEST, OWNER, OneHost
 from tests.fuzz.mutate import join_frames
 
 

@@ -22,23 +22,25 @@ from econode.formats import compression
 from identity import schema
 from identity.keys import PrivateKey
 from node.api.request_lines import read_request
-from node.features.calls.calls.exchanges import Paid, Unpaid
-from node.features.calls.calls.orders import Receipt
-from node.features.calls.calls.record_file import decode_record
-from node.features.calls.calls.sold_ceiling import SoldCeiling
-from node.features.calls.calls.wares import Work
-from node.features.models.models.forwarding import drop_unknown, make_request
-from node.features.models.models.message_events import MessageEvents
-from node.features.models.models.message_requests import translate_message
-from node.features.models.models.response_events import ResponseEvents
-from node.features.models.models.response_requests import translate_request
-from node.features.models.models.server_errors import read_rejection
-from node.features.models.models.usage import build_report
+from node.calls.exchanges import Paid, Unpaid
+from node.calls.orders import Receipt
+from node.calls.record_file import decode_record
+from node.calls.sold_ceiling import SoldCeiling
+from node.calls.wares import Work
+from node.models.forwarding import drop_unknown, make_request
+from node.models.message_events import MessageEvents
+from node.models.message_requests import translate_message
+from node.models.response_events import ResponseEvents
+from node.models.response_requests import translate_request
+from node.models.server_errors import read_rejection
+from node.models.usage import build_report
+from protocols.agents.ranking.reports import Report, Reports
 from protocols.calls import messages
 from protocols.calls.accounts import Account
 from protocols.calls.listing import SellerListing
 from protocols.calls.metering import Limits, TokenMeter, decode_request, join_request
-from protocols.calls.model_list import (
+from protocols.calls.rates import Rates
+from protocols.models.model_list import (
     ListedModel,
     ModelDetails,
     ModelTraits,
@@ -46,9 +48,7 @@ from protocols.calls.model_list import (
     encode_models,
     encode_traits,
 )
-from protocols.calls.rates import Rates
-from protocols.ranking.reports import Report, Reports
-from tests.features.models.upstream import Upstream, make_message_stream, make_meter, make_stream
+from tests.models.upstream import Upstream, make_message_stream, make_meter, make_stream
 
 SELLER = PrivateKey(bytes(32)).public
 

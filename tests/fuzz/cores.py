@@ -15,11 +15,19 @@ from devnet.vectors.fixtures.places import CLIENT, MEMBERS
 from devnet.vectors.traces.consensus_traces import GENESIS, HERO
 from devnet.vectors.traces.party import Party
 from identity.errors import InvalidBytes
-from node.links.framing import FrameSplitter
-from protocols.blob_messages import CHUNK_BYTES, Action, Answer, Complete, Lookup, Measure, Read
-from protocols.blob_messages import Message as BlobMessage
-from protocols.blobs import BlobTransfers
+from node.network.links.framing import FrameSplitter
 from protocols.messages import CommitteeMessage
+from protocols.network.blob_messages import (
+    CHUNK_BYTES,
+    Action,
+    Answer,
+    Complete,
+    Lookup,
+    Measure,
+    Read,
+)
+from protocols.network.blob_messages import Message as BlobMessage
+from protocols.network.blobs import BlobTransfers
 from protocols.router import decode_frame
 from protocols.step import Step
 from tests.crdt.logs import KEYS, make_replica

@@ -14,19 +14,19 @@ from devnet.vectors.scenarios.stories import drawn_bidders, needs
 from identity import cbor, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from node.links.framing import FrameSplitter
-from protocols.briefs.briefer import Briefer
-from protocols.briefs.content import Brief, HistoryPage, MemberAnswer
-from protocols.briefs.excerpt import Excerpt
-from protocols.briefs.follower import Follower
-from protocols.briefs.messages import Subscribed, WantBriefs, split
-from protocols.committee import Committee
-from protocols.economy.books import Books
-from protocols.economy.chain import Chain
-from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH, Accuse
-from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.statefile import load
+from node.network.links.framing import FrameSplitter
+from protocols.ledger.books import Books
+from protocols.ledger.briefs.briefer import Briefer
+from protocols.ledger.briefs.content import Brief, HistoryPage, MemberAnswer
+from protocols.ledger.briefs.excerpt import Excerpt
+from protocols.ledger.briefs.follower import Follower
+from protocols.ledger.briefs.messages import Subscribed, WantBriefs, split
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.operation import OPERATION_KIND, STATEMENT_EPOCH, Accuse
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.statefile import load
 from protocols.messages import PREPARE_KIND, Prepare, compute_batch_digest
+from protocols.pbft.committee import Committee
 from tests.fuzz.mutate import join_frames
 from tests.fuzz.vectors import load_vectors
 

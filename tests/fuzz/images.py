@@ -9,14 +9,14 @@ from pathlib import Path
 
 import zstandard
 
-from econode.formats.commands.manifest import decode_manifest, encode_manifest
-from econode.images.flattening import Flattener
-from econode.images.indexes import choose_image
-from econode.images.sources import extract_parts
-from econode.images.unpacking import Archive, BadImage, Budget
+from econode.exec.formats.manifest import decode_manifest, encode_manifest
+from econode.exec.images.flattening import Flattener
+from econode.exec.images.indexes import choose_image
+from econode.exec.images.sources import extract_parts
+from econode.exec.images.unpacking import Archive, BadImage, Budget
 from econode.project.image_files import is_image_head
-from node.folders.checkout import check_tree
-from tests.containers.images import link, list_parts, make_layer
+from node.exec.folders.checkout import check_tree
+from tests.sandbox.containers.images import link, list_parts, make_layer
 
 _BASE = make_layer(("usr/bin/a", b"1"), ("bin", link("usr/bin")), ("loop", link("loop")))
 

@@ -1,4 +1,4 @@
-"""What `node/links` and `node/nearby` read of peers and of strangers, without any socket.
+"""What `node/network/links` and `node/network/nearby` read of peers and of strangers, without any socket.
 
 The checks that hold whatever arrives stand here as assertions.
 """
@@ -24,18 +24,18 @@ from zeroconf import DNSIncoming
 from devnet.vectors.fixtures.places import CLIENT
 from identity.errors import InvalidBytes
 from node.home.addresses import is_websocket, parse_websocket
-from node.links import gossip, gossip_control, libp2p_shims
-from node.links.address_book import is_usable
-from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
-from node.links.host import make_peer_id, read_public_key
-from node.links.punch import read_place
-from node.links.relayed import _read_observed_address as read_first_place
-from node.links.stream import BoundedStream
-from node.links.websocket import Framing
-from node.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedYamux
-from node.nearby.packets import PACKET_BYTES_MAX, is_question, list_statements
-from node.nearby.places import is_near
-from protocols.presence import read_presence
+from node.network.links import gossip, gossip_control, libp2p_shims
+from node.network.links.address_book import is_usable
+from node.network.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
+from node.network.links.host import make_peer_id, read_public_key
+from node.network.links.punch import read_place
+from node.network.links.relayed import _read_observed_address as read_first_place
+from node.network.links.stream import BoundedStream
+from node.network.links.websocket import Framing
+from node.network.links.yamux import INBOUND_STREAMS_MAX, REPLY_BYTES_MAX, BoundedYamux
+from node.network.nearby.packets import PACKET_BYTES_MAX, is_question, list_statements
+from node.network.nearby.places import is_near
+from protocols.network.presence import read_presence
 
 PLACES = (IPv4Interface("192.168.0.1/24"),)
 libp2p_shims.install()

@@ -5,9 +5,9 @@ from contextlib import suppress
 from identity import envelope, schema
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from protocols.machines import messages
-from protocols.machines.records import KINDS, MachineAdded, MachineRemoved, sign_change
-from protocols.machines.roster import MachineGroup, Roster
+from protocols.membership.machines import messages
+from protocols.membership.machines.records import KINDS, MachineAdded, MachineRemoved, sign_change
+from protocols.membership.machines.roster import MachineGroup, Roster
 
 KEY = PrivateKey(b"m" * 32)
 GROUP = MachineGroup(bytes(32), KEY.public)

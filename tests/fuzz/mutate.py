@@ -15,7 +15,7 @@ from devnet.vectors.fixtures.places import CLIENT, MEMBERS, STRANGER
 from identity import cbor, envelope
 from identity.envelope import Context
 from identity.errors import EconodeError
-from node.links.framing import FrameViolation, cut_frames
+from node.network.links.framing import FrameViolation, cut_frames
 from tests.crdt import logs
 
 KEYS = {key.public: key for key in (*MEMBERS, CLIENT, STRANGER, *logs.KEYS)}

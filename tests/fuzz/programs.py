@@ -13,12 +13,12 @@ import zstandard
 
 from devnet.vectors.generators.commands import CASES
 from econode.exec.checks.files import FileDiffer
-from econode.formats.commands import messages
-from econode.formats.commands.manifest import Entry, Kind, encode_manifest, make_key
+from econode.exec.formats import messages
+from econode.exec.formats.manifest import Entry, Kind, encode_manifest, make_key
 from identity.errors import InvalidSchema
-from node.features.pooling.exec.http.archives import UploadedFolder, write_archive
-from node.systems.listing import Listing
-from protocols.runs.series import list_busy_cores
+from node.exec.http.archives import UploadedFolder, write_archive
+from node.exec.system.listing import Listing
+from protocols.exec.series import list_busy_cores
 
 
 def make_manifests():

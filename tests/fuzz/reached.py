@@ -17,13 +17,13 @@ DECODERS = {
 }
 """What turns bytes into values. `ParseFromString` counts, too, whoever has it."""
 READERS = (
-    *("identity", "crdt", "protocols", "node/consensus", "node/links"),
+    *("identity", "crdt", "protocols", "node/pbft", "node/network/links"),
     *(
-        "node/features/joining/invitations/claim.py",
-        "node/features/joining/invitations/founding.py",
+        "node/membership/invitations/claim.py",
+        "node/membership/invitations/founding.py",
     ),
-    "node/features/joining/invitations/genesis.py",
-    *("node/nearby", "node/replication", "node/monitoring/evidence.py"),
+    "node/membership/invitations/genesis.py",
+    *("node/network/nearby", "node/network/replication", "node/monitoring/evidence.py"),
 )
 """Where the bytes of peers go."""
 

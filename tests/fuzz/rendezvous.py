@@ -4,9 +4,9 @@ from aioice import stun
 
 from identity import schema
 from identity.keys import PrivateKey
-from node.features.joining.router.stun import parse_response
-from node.links.observed import classify_nat
-from protocols import rendezvous
+from node.network.links.observed import classify_nat
+from node.network.router.stun import parse_response
+from protocols.network import rendezvous
 
 NETWORK = bytes(32)
 TRANSACTION = bytes(12)

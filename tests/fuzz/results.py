@@ -6,8 +6,8 @@ import zipfile
 import zlib
 
 from econode import values
-from econode.pool.results.differences import Differ
-from econode.pool.results.large_values import join_reply
+from econode.functions.results.differences import Differ
+from econode.functions.results.large_values import join_reply
 from econode.values.tree import encode_tree
 
 _TEXT = b"score 7 in 0.5 s"

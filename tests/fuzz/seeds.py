@@ -34,18 +34,18 @@ from identity import envelope, schema, sealing
 from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import compute_peer_id
-from node.links.circuit import write_circuit
-from node.links.host import make_peer_id
-from node.nearby.packets import write_answer, write_question
-from protocols.archive import CertificateRecord, LogsHeader, RecordWriter
-from protocols.evidence import Evidence, encode_file
-from protocols.invitation import Contact, Invitation, write_line
-from protocols.light import make_anchor
-from protocols.light_state import StateBundle, encode_state
+from node.network.links.circuit import write_circuit
+from node.network.links.host import make_peer_id
+from node.network.nearby.packets import write_answer, write_question
+from protocols.ledger.evidence import Evidence, encode_file
+from protocols.ledger.proofs.archive import CertificateRecord, LogsHeader, RecordWriter
+from protocols.ledger.proofs.light import make_anchor
+from protocols.ledger.proofs.light_state import StateBundle, encode_state
+from protocols.ledger.proofs.state_tree import digest_state
+from protocols.membership.invitation import Contact, Invitation, write_line
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
-from protocols.presence import Presence, sign_presence
-from protocols.state_tree import digest_state
-from protocols.votes.answers import parse_form, read_output
+from protocols.network.presence import Presence, sign_presence
+from protocols.tasks.votes.answers import parse_form, read_output
 from tests.fuzz import recorded
 from tests.fuzz.mutate import join_frames
 from tests.fuzz.vectors import VECTORS, load_trace, load_vectors

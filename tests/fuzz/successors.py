@@ -6,7 +6,12 @@ from crdt.facts import EpochBegan
 from devnet.vectors.fixtures.places import Seal
 from devnet.vectors.scenarios.successors import make_predecessor
 from identity import schema
-from protocols.light_state import StateBundle
+from protocols.ledger.proofs.light_state import StateBundle
+from protocols.ledger.proofs.proof_file import wrap
+from protocols.ledger.proofs.state_tree import digest_state
+from protocols.ledger.requests import parse_request
+from protocols.ledger.successor import proof
+from protocols.ledger.successor.founding import make_successor
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,
@@ -15,11 +20,6 @@ from protocols.messages import (
     CommittedBatch,
     compute_batch_digest,
 )
-from protocols.proof_file import wrap
-from protocols.requests import parse_request
-from protocols.state_tree import digest_state
-from protocols.successor import proof
-from protocols.successor.founding import make_successor
 
 get_village = cache(make_predecessor)
 

@@ -28,10 +28,11 @@ from devnet.vectors.checks.check import CHECKS
 from devnet.vectors.fixtures.places import CLIENT, FIRST, NETWORK
 from devnet.vectors.traces.consensus_traces import PLACE as TRACED
 from econode import values
-from econode.environments.description import decode_description, decode_variables
 from econode.errors import Error
+from econode.exec.environments.description import decode_description, decode_variables
+from econode.exec.formats.manifest import decode_manifest
+from econode.exec.images.unpacking import BadImage
 from econode.formats import direct_packs, pack_format
-from econode.formats.commands.manifest import decode_manifest
 from econode.formats.file_calls import find_files
 from econode.formats.file_list import (
     InvalidFileList,
@@ -40,35 +41,26 @@ from econode.formats.file_list import (
     encode_with_files,
 )
 from econode.formats.folder_listing import FOLDER, Entry, decode_listing, encode_listing
-from econode.images.unpacking import BadImage
+from econode.functions.remote.packs import decode_responses
 from econode.machine import environments
-from econode.pool.remote.packs import decode_responses
 from identity import keys, schema, sealing
 from identity.envelope import parse
 from identity.errors import InvalidBytes, InvalidKey, InvalidSchema, InvalidSeal
 from identity.file_sealing import join_keys, split_keys
-from node.features.calls.calls.wares import CallFailed
-from node.features.joining.invitations.founding import BOND, FREE, read_founder
-from node.features.tasks.tasks.logs import decode_report_text
-from node.links.framing import FrameSplitter, FrameViolation
-from node.links.yamux import YamuxViolation
+from node.calls.wares import CallFailed
+from node.membership.invitations.founding import BOND, FREE, read_founder
+from node.network.links.framing import FrameSplitter, FrameViolation
+from node.network.links.yamux import YamuxViolation
 from node.problem import Problem
-from protocols.actors.effects import NoRoom, _prepend
-from protocols.addresses import decode_connected_peers
+from node.tasks.logs import decode_report_text
 from protocols.agents.price_list import decode_prices, encode_prices
+from protocols.agents.ranking.reports import decode_reports
 from protocols.agents.samples import Sample, decode_samples, encode_samples
 from protocols.agents.strategies import Cost
-from protocols.agents.wishes import Wish, decode_wishes, encode_wishes
-from protocols.archive import read_records
 from protocols.auction.verify import InvalidResult
 from protocols.calls.listing import decode_seller_listing
 from protocols.calls.messages import decode_call_message
-from protocols.calls.model_list import decode_details, decode_models, decode_traits
-from protocols.copies import FIRST_TOKEN, NONCE_BYTES, CopyCheck
-from protocols.economy.operations.receipts import check_receipt
-from protocols.economy.statefile import load_task
-from protocols.evidence import decode_file
-from protocols.files import messages as file_messages
+from protocols.extras.actors.effects import NoRoom, _prepend
 from protocols.genesis import (
     Genesis,
     InvalidGenesis,
@@ -77,23 +69,35 @@ from protocols.genesis import (
     dump_genesis,
     parse_genesis,
 )
-from protocols.growth.load import Report, decode_load_report, encode_load_report
-from protocols.invitation import PREFIX, InvalidInvitation, _encode_line, read_line
-from protocols.light import StaleAnchor
-from protocols.light_formed import FormedProof, decode_formed_proof, encode_formed_proof
-from protocols.light_state import decode_state, verify_state
+from protocols.ledger.evidence import decode_file
+from protocols.ledger.growth.load import Report, decode_load_report, encode_load_report
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.proofs.archive import read_records
+from protocols.ledger.proofs.light import StaleAnchor
+from protocols.ledger.proofs.light_formed import (
+    FormedProof,
+    decode_formed_proof,
+    encode_formed_proof,
+)
+from protocols.ledger.proofs.light_state import decode_state, verify_state
+from protocols.ledger.requests import parse_request
+from protocols.ledger.statefile import load_task
+from protocols.ledger.successor.founding import InvalidSuccessor
+from protocols.membership.invitation import PREFIX, InvalidInvitation, _encode_line, read_line
 from protocols.messages import VIEW_CHANGE_BYTES_MAX
-from protocols.presence import read_presence
-from protocols.ranking.reports import decode_reports
-from protocols.rendezvous import InvalidReply
-from protocols.requests import parse_request
-from protocols.successor.founding import InvalidSuccessor
-from protocols.task_logs import RunReport, decode_report
-from protocols.votes.answers import InvalidAnswers, parse_form, unpack
-from protocols.votes.fold import Vote, count_votes
+from protocols.models.model_list import decode_details, decode_models, decode_traits
+from protocols.network.addresses import decode_connected_peers
+from protocols.network.copies import FIRST_TOKEN, NONCE_BYTES, CopyCheck
+from protocols.network.presence import read_presence
+from protocols.network.rendezvous import InvalidReply
+from protocols.tasks.files import messages as file_messages
+from protocols.tasks.task_logs import RunReport, decode_report
+from protocols.tasks.votes.answers import InvalidAnswers, parse_form, unpack
+from protocols.tasks.votes.fold import Vote, count_votes
+from protocols.tasks.wishes import Wish, decode_wishes, encode_wishes
 from tests.crdt.logs import NETWORK as LOGS_NETWORK
 from tests.crdt.logs import record_frames
-from tests.environments.samples import make_descriptions
+from tests.exec.environments.samples import make_descriptions
 from tests.fuzz import (
     actors,
     calls,
@@ -114,7 +118,7 @@ from tests.fuzz.vectors import load_vectors
 
 Kinds = tuple[type[Exception], ...]
 BAD_STREAM: Kinds = (DecodeError, BaseLibp2pError, ValueError)
-"""What ends a stream of libp2p, and nothing else (`node/links/libp2p_shims.py`)."""
+"""What ends a stream of libp2p, and nothing else (`node/network/links/libp2p_shims.py`)."""
 
 
 class Target(NamedTuple):
@@ -253,7 +257,7 @@ def make_listings() -> list[bytes]:
 
 
 def make_values() -> list[bytes]:
-    """Without the libraries, whose kinds `tests/features/pool/` changes part by part."""
+    """Without the libraries, whose kinds `tests/functions/executor/` changes part by part."""
     containers = {"a": [1.5, None, b"bytes"], (1, 2): {frozenset("x")}}
     numbers = (1 << 70, 2j, range(9), Decimal("1.5"), Fraction(1, 3), values.Unchecked(1))
     times = [datetime(2026, 1, 2, tzinfo=UTC), timedelta(1)]

@@ -21,17 +21,17 @@ MUTATIONS = 100
 GROWTH_BYTES_MAX = 50 << 20
 NOT_FUZZED = {
     # On streams, sockets or channels, where a target does the same without them.
-    "node/links/gossip.py": {"continuously_read_stream", "_deliver", "_guard", "guarded"},
-    "node/links/reach.py": {"_request_dial_back", "answer"},
-    "node/links/relay.py": {"_connect", "_describe"},
-    "node/links/relayed.py": {"accept", "wrap"},
-    "node/nearby/neighbours.py": {"_listen"},
-    "node/nearby/search.py": {"find_nodes", "listen"},
-    "node/replication/peer_logs.py": {"_handle_gossip"},
+    "node/network/links/gossip.py": {"continuously_read_stream", "_deliver", "_guard", "guarded"},
+    "node/network/links/reach.py": {"_request_dial_back", "answer"},
+    "node/network/links/relay.py": {"_connect", "_describe"},
+    "node/network/links/relayed.py": {"accept", "wrap"},
+    "node/network/nearby/neighbours.py": {"_listen"},
+    "node/network/nearby/search.py": {"find_nodes", "listen"},
+    "node/network/replication/peer_logs.py": {"_handle_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
-    "node/links/host.py": {"_connect", "_wrap_websocket", "listen"},
+    "node/network/links/host.py": {"_connect", "_wrap_websocket", "listen"},
     # What this node wrote itself.
-    "node/links/ipv6.py": {"serve_ipv6", "accept"},
+    "node/network/links/ipv6.py": {"serve_ipv6", "accept"},
     "node/monitoring/evidence.py": {"load"},
     "protocols/pbft/restore.py": {"_restore_accepted", "_restore_prepared", "_restore_stable"},
     "protocols/pbft/view_change.py": {"_parse", "restore"},

@@ -13,8 +13,8 @@ import econode
 from crdt.facts import decode_fact
 from devnet.vectors.scenarios.village import list_tags
 from node.home.config import Capability
-from protocols.archive import BatchRecord, RecordWriter, read_records
 from protocols.genesis import Parameters
+from protocols.ledger.proofs.archive import BatchRecord, RecordWriter, read_records
 from tests.interop.conftest import fail_or_skip
 from tests.system.network import Network, read_place, wait_until
 

@@ -8,10 +8,10 @@ from identity import envelope, keys
 from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.schema import encode
-from node.audit.verify import make_chain
+from node.ledger.audit.verify import make_chain
 from node.ledger.rows import ExecutedBatch, make_genesis_batch
-from protocols.committee import Committee
-from protocols.economy.operations.operation import (
+from protocols.genesis import Founding, Genesis, Member
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
     AnyBody,
@@ -23,7 +23,8 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.genesis import Founding, Genesis, Member
+from protocols.ledger.proofs.state_tree import StateTree, cut, digest_state, hash_chunks
+from protocols.ledger.requests import parse_request
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,
@@ -31,8 +32,7 @@ from protocols.messages import (
     Commit,
     compute_batch_digest,
 )
-from protocols.requests import parse_request
-from protocols.state_tree import StateTree, cut, digest_state, hash_chunks
+from protocols.pbft.committee import Committee
 from protocols.step import ChunkFetched, Snapshot, TransferBegun, Transferred
 
 CREATED_MS = 1_700_000_000_000

@@ -10,7 +10,7 @@ from crdt.items import Item, encode_item
 
 
 class PeerLogs:
-    """What application data and views need of `node.replication.peer_logs.Logs`."""
+    """What application data and views need of `node.network.replication.peer_logs.Logs`."""
 
     def __init__(self, me: bytes = bytes(32)) -> None:
         self.directory = Directory()

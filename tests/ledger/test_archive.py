@@ -12,14 +12,14 @@ from crdt import log
 from crdt.heads import sign_head
 from identity import schema
 from identity.errors import InvalidBytes
-from node.audit.exports import Exported, export_logs
-from node.audit.imports import Imported, import_archive, verify_archive
-from node.audit.verify import verify_ledger
+from node.ledger.audit.exports import Exported, export_logs
+from node.ledger.audit.imports import Imported, import_archive, verify_archive
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from node.problem import Problem
-from protocols import archive
-from protocols.archive import RecordWriter, read_records
-from protocols.evidence import Evidence
+from protocols.ledger.evidence import Evidence
+from protocols.ledger.proofs import archive
+from protocols.ledger.proofs.archive import RecordWriter, read_records
 from tests.ledger import test_states, test_verify, test_verify_committees
 from tests.ledger.network import MEMBERS, Network, make_genesis
 from tests.ledger.test_verify_committees import VILLAGE

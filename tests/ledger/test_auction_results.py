@@ -10,23 +10,23 @@ from msgspec.structs import replace
 from crdt.facts import AuctionEnded
 from crdt.facts.auctions import AuctionTerms, BundleBid, Lot
 from identity.errors import EconodeError
-from node.audit.verify import verify_ledger
-from node.features.extras.auctions.certificates import make_result_file
+from node.extras.auctions.certificates import make_result_file
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch
 from node.problem import Problem
 from protocols.auction.commit_reveal import compute_auction_commitment
 from protocols.auction.result_file import decode_result, encode_result, verify_result
 from protocols.auction.verify import InvalidResult, verify_auction
-from protocols.economy.auction_model import compute_auction_id
-from protocols.economy.operations.auctions import (
+from protocols.ledger.auction_model import compute_auction_id
+from protocols.ledger.operations.auctions import (
     CommitAuctionBid,
     Deliver,
     OpenAuction,
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.light import StaleAnchor, make_anchor
+from protocols.ledger.proofs.light import StaleAnchor, make_anchor
 from tests.ledger.network import CREATED_MS, MEMBERS, Network
 
 SALT = hashlib.sha256(b"salt").digest()

@@ -19,18 +19,17 @@ import trio
 import typer
 
 from identity.keys import PrivateKey
-from node.audit.verify import verify_ledger
 from node.client.unanswered import Unanswered
-from node.commands.ledgers import backup as commands
-from node.consensus.vote_log import VoteLog
+from node.extras.actors.store import ActorStore
+from node.extras.hooks.store import HookStore
 from node.feature import load_features
-from node.features.extras.actors.store import ActorStore
-from node.features.extras.hooks.store import HookStore
 from node.grants.store import GrantStore
 from node.home import key_copy
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.ledger import funding_notes
+from node.ledger.audit.verify import verify_ledger
+from node.ledger.commands import backup as commands
 from node.maintenance import backup_file
 from node.maintenance.backup import (
     DISPOSABLE,
@@ -42,11 +41,12 @@ from node.maintenance.backup import (
 from node.maintenance.backup_file import Manifest, verify_backup
 from node.maintenance.doctor import check_key_copy
 from node.maintenance.restore import restore_backup
+from node.network.replication.blob_store import BlobStore
+from node.pbft.vote_log import VoteLog
 from node.problem import Problem
-from node.replication.blob_store import BlobStore
-from protocols.actors.step import NOTHING_YET, Standing
-from protocols.economy.operations.operation import TaskSpec
+from protocols.extras.actors.step import NOTHING_YET, Standing
 from protocols.genesis import Genesis
+from protocols.ledger.operations.operation import TaskSpec
 from protocols.step import Persist
 from tests.archives import extract
 from tests.ledger.network import MEMBERS, Network

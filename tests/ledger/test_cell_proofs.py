@@ -4,11 +4,11 @@ import msgspec
 import pytest
 
 from identity.errors import EconodeError
-from node.audit.proven import Trust, check_document
+from node.ledger.audit.proven import Trust, check_document
 from node.ledger.ledger import Ledger
 from node.problem import Problem
-from protocols.economy.operations.cells import WriteCell
-from protocols.light import make_anchor
+from protocols.ledger.operations.cells import WriteCell
+from protocols.ledger.proofs.light import make_anchor
 from tests.ledger.network import MEMBERS, Network, make_genesis
 from tests.ledger.test_proven import NOW_MS, PEER, prove
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from node.audit.verify import verify_ledger
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from tests.ledger.network import Network
 

@@ -8,9 +8,9 @@ import trio
 from msgspec.structs import replace
 
 from crdt.facts import BorderRenewed, Imported
-from node.features.ledger.crossings.prove import prove_import, prove_renewal
+from node.ledger.crossings.prove import prove_import, prove_renewal
 from node.ledger.ledger import ExecutedBatch, Ledger
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     IMPORT_EPOCHS_MAX,
     ITEMS_MAX,
     Export,
@@ -19,8 +19,8 @@ from protocols.economy.operations.operation import (
     LeaveCommittee,
     Transfer,
 )
-from protocols.light import decode_bundle
-from tests.economy.village import ALICE, BOB, MEMBERS, SPARE, Place, form, make_main
+from protocols.ledger.proofs.light import decode_bundle
+from tests.ledger.rules.village import ALICE, BOB, MEMBERS, SPARE, Place, form, make_main
 
 
 @pytest.fixture(name="main")

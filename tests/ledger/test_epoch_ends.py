@@ -8,24 +8,24 @@ from pathlib import Path
 import pytest
 import trio
 
-from node.audit.exports import export_logs
-from node.audit.imports import import_archive, verify_archive
-from node.audit.prove import prove
-from node.audit.prune import find_target, prune
-from node.audit.verify import verify_ledger
-from node.consensus.serving import Serving
+from node.ledger.audit.exports import export_logs
+from node.ledger.audit.imports import import_archive, verify_archive
+from node.ledger.audit.prove import prove
+from node.ledger.audit.prune import find_target, prune
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.epoch_ends import collect_ends, read_ends, seek_ends
 from node.ledger.ledger import Ledger
 from node.ledger.served import count_ends, read_committed
 from node.ledger.states import build_ends
+from node.pbft.serving import Serving
 from node.problem import Problem
-from protocols.economy.operations.operation import Transfer
-from protocols.light import make_anchor, verify_bundle
+from protocols.ledger.operations.operation import Transfer
+from protocols.ledger.proofs.light import make_anchor, verify_bundle
 from protocols.messages import OfferState
 from protocols.pbft.followed import Followed
 from protocols.step import ServeOffer
-from tests.economy.village import ALICE, BOB, form, make_main
 from tests.ledger.network import CREATED_MS, Network
+from tests.ledger.rules.village import ALICE, BOB, form, make_main
 from tests.ledger.test_crossing_prove import change_members, renew, take, write
 
 LAST = 12

@@ -9,16 +9,16 @@ import trio
 from msgspec.structs import replace
 
 from identity.errors import EconodeError
-from node.audit import proven
-from node.audit.formed_proofs import check_document, prove_formed
-from node.audit.prove import prove_about
-from node.audit.proven import Trust
+from node.ledger.audit import proven
+from node.ledger.audit.formed_proofs import check_document, prove_formed
+from node.ledger.audit.prove import prove_about
+from node.ledger.audit.proven import Trust
 from node.ledger.ledger import Ledger
 from node.problem import Problem
-from protocols.economy.operations.operation import Transfer
-from protocols.light import make_anchor
-from protocols.light_formed import decode_formed_proof, encode_formed_proof
-from protocols.light_state import is_state
+from protocols.ledger.operations.operation import Transfer
+from protocols.ledger.proofs.light import make_anchor
+from protocols.ledger.proofs.light_formed import decode_formed_proof, encode_formed_proof
+from protocols.ledger.proofs.light_state import is_state
 from tests.ledger.network import CREATED_MS, MEMBERS, Network
 from tests.ledger.test_verify_committees import form, write
 

@@ -15,7 +15,7 @@ from node.ledger import ledger as ledger_module
 from node.ledger.graph_notes import GraphStore, State
 from node.ledger.ledger import QUEUE_COUNT_MAX, Ledger, LedgerError, LedgerFull
 from node.machine.write_ahead import LOG_BYTES_MAX
-from protocols.graphs.walk import Progress
+from protocols.extras.graphs.walk import Progress
 from tests.ledger.network import MEMBERS, Network
 
 

@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 
 from crdt.facts import EpochBegan, MemberJoined, Minted, TaskOpened, decode_fact
 from identity.errors import InvalidBytes
-from node.audit.light_files import read_anchor, write_anchor
-from node.audit.prove import prove
-from node.audit.verify import verify_ledger
 from node.cli import run
+from node.ledger.audit.light_files import read_anchor, write_anchor
+from node.ledger.audit.prove import prove
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from node.problem import Problem
 from protocols.genesis import dump_genesis
-from protocols.light import (
+from protocols.ledger.proofs.light import (
     Bundle,
     StaleAnchor,
     decode_bundle,

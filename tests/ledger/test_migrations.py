@@ -7,11 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from node.audit.loading import run_with_loop
-from node.audit.verify import verify_ledger
-from node.consensus.vote_log import VoteLog, VoteLogError
 from node.ledger import migrations
+from node.ledger.audit.loading import run_with_loop
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger, LedgerError
+from node.pbft.vote_log import VoteLog, VoteLogError
 from protocols.step import Persist
 from tests.archives import extract
 from tests.ledger.network import MEMBERS, Network

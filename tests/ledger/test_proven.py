@@ -14,16 +14,16 @@ from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.errors import EconodeError
 from identity.keys import compute_peer_id
-from node.audit.prove import prove_about
-from node.audit.proven import Proven, Trust, check_document, make_document
+from node.ledger.audit.prove import prove_about
+from node.ledger.audit.proven import Proven, Trust, check_document, make_document
 from node.ledger.ledger import Ledger
 from node.problem import Problem
-from protocols.economy.operations.operation import Offer
 from protocols.genesis import Genesis
-from protocols.light import StaleAnchor, make_anchor
-from protocols.light_state import decode_state, encode_state
+from protocols.ledger.operations.operation import Offer
+from protocols.ledger.proofs.light import StaleAnchor, make_anchor
+from protocols.ledger.proofs.light_state import decode_state, encode_state
+from protocols.ledger.proofs.state_tree import digest_state
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
-from protocols.state_tree import digest_state
 from protocols.step import Snapshot
 from tests.ledger.network import CREATED_MS, KEYS, MEMBERS, Network
 

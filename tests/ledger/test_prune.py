@@ -14,27 +14,27 @@ import trio
 from msgspec.structs import replace
 
 from node import cli
-from node.audit import prune as ledger_prune
-from node.audit import pruner
-from node.audit.prune import find_hindrance, find_target, open_chains, prune
-from node.audit.pruner import COPY_DAYS, HELD_RETENTIONS, HOUR_MS, Pruner, tidy
-from node.audit.verify import verify_ledger
 from node.home.config_file import load_config, render_config
 from node.home.folder import Home
+from node.ledger.audit import prune as ledger_prune
+from node.ledger.audit import pruner
+from node.ledger.audit.prune import find_hindrance, find_target, open_chains, prune
+from node.ledger.audit.pruner import COPY_DAYS, HELD_RETENTIONS, HOUR_MS, Pruner, tidy
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.file import walk_formed
 from node.ledger.ledger import Ledger
 from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
 from node.maintenance.prune_home import prune_home
+from node.network.replication.async_blob_store import AsyncBlobStore
+from node.network.replication.blob_store import BlobStore
 from node.problem import Problem
-from node.replication.async_blob_store import AsyncBlobStore
-from node.replication.blob_store import BlobStore
-from protocols.economy.operations.auctions import PlaceBid
-from protocols.economy.operations.operation import Transfer
-from tests.economy.village import ALICE, BOB, Place, form, make_main
+from protocols.ledger.operations.auctions import PlaceBid
+from protocols.ledger.operations.operation import Transfer
 from tests.ledger.network import CREATED_MS, Network
 from tests.ledger.peer_logs import PeerLogs as NoPeers
+from tests.ledger.rules.village import ALICE, BOB, Place, form, make_main
 from tests.ledger.test_auction_results import BIDDERS, make_english
 from tests.ledger.test_crossing_prove import make, send, take, write
 from tests.ledger.test_states import make_fresh
@@ -421,7 +421,9 @@ def test_pruning_again_takes_no_steps_for_what_is_gone(path, network, monkeypatc
 def test_blobs_age_by_the_clock_of_the_node(tmp_path, monkeypatch):
     store = BlobStore(tmp_path, bytes_max=1_000)
     old, used, later_s = store.put(b"old"), store.put(b"used"), time.time() + 1_000_000
-    monkeypatch.setattr("node.replication.blob_store.read_clock_ms", lambda: later_s * 1_000)
+    monkeypatch.setattr(
+        "node.network.replication.blob_store.read_clock_ms", lambda: later_s * 1_000
+    )
     new = store.put(b"new")
     store.get(used)
     store = BlobStore(tmp_path, bytes_max=1_000)

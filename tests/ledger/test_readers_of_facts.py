@@ -23,9 +23,9 @@ from devnet.sim.aftermath import Aftermath, make_entry
 from devnet.sim.market.parties.party import check_receipt
 from devnet.sim.market.parties.plan import make_genesis
 from node.monitoring.penalties import Penalties
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
 from protocols.step import Executed
 from tests.crdt.samples import KINDS, make_facts
 
@@ -96,35 +96,35 @@ PENALTIES = {"awarded", "unsold", "settled", "auction_ended", "term_ended"}
 PENALTIES |= {"outvoted", "slashed", "paused"}
 TRIED_ELSEWHERE = {
     "crdt/explain.py:_get_amount": "of an agent with receipts: the simulators' worlds",
-    "node/consensus/account.py:find_rejected": "an operation of this node's own",
-    "node/consensus/account.py:settle": "an operation of this node's own",
-    "node/features/extras/auctions/bidder.py:_count_won": "an auction that this node won",
-    "node/consensus/confirmer.py:is_due": "tests/node/test_confirmer.py",
-    "node/consensus/confirmer.py:choose_quiet_s": "tests/node/test_confirmer.py",
-    "node/features/extras/light/briefing.py:_note_batch": "the market's worlds in features/light/",
-    "node/consensus/driver.py:_on_stored": "the whole driver",
-    "node/consensus/driver.py:notify_listeners": "the whole driver",
-    "node/consensus/driver.py:on_executed": "a protocol",
-    "node/audit/proven.py:_check_item": "a proof of an item: features/tasks/test_packs_on_nodes.py",
-    "node/audit/proven.py:is_about_cell": "a cell's proof: features/cells/test_recipes_on_nodes.py",
-    "node/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
+    "node/pbft/account.py:find_rejected": "an operation of this node's own",
+    "node/pbft/account.py:settle": "an operation of this node's own",
+    "node/extras/auctions/bidder.py:_count_won": "an auction that this node won",
+    "node/pbft/confirmer.py:is_due": "tests/pbft/test_confirmer.py",
+    "node/pbft/confirmer.py:choose_quiet_s": "tests/pbft/test_confirmer.py",
+    "node/extras/light/briefing.py:_note_batch": "the market's worlds in features/light/",
+    "node/pbft/driver.py:_on_stored": "the whole driver",
+    "node/pbft/driver.py:notify_listeners": "the whole driver",
+    "node/pbft/driver.py:on_executed": "a protocol",
+    "node/ledger/audit/proven.py:_check_item": "a proof of an item: features/tasks/test_packs_on_nodes.py",
+    "node/ledger/audit/proven.py:is_about_cell": "a cell's proof: features/cells/test_recipes_on_nodes.py",
+    "node/ledger/audit/verify_committee.py:_check_accounts": "a ledger with proofs",
     "node/maintenance/rejoin.py:_list_payments": "a stopped node's command: features/recovery/",
     "node/monitoring/penalties.py:_read": "this node's own account: the test above",
     "node/monitoring/penalties.py:_describe": "this node's own account: the test above",
-    "node/features/pooling/overview/tally.py:_categorize": "the own account: features/overview/",
-    "node/features/pooling/overview/tally.py:_is_fee": "the own account: features/overview/",
-    "node/features/tasks/forecasts/outvoted.py:_is_own_task": "a strike: features/forecasts/",
-    "node/features/tasks/forecasts/outvoted.py:_is_paid_by": "a strike: features/forecasts/",
-    "node/features/extras/cells/service.py:_find_revision": "an operation of this node's own",
+    "node/monitoring/overview/tally.py:_categorize": "the own account: features/overview/",
+    "node/monitoring/overview/tally.py:_is_fee": "the own account: features/overview/",
+    "node/tasks/forecasts/outvoted.py:_is_own_task": "a strike: features/forecasts/",
+    "node/tasks/forecasts/outvoted.py:_is_paid_by": "a strike: features/forecasts/",
+    "node/extras/cells/service.py:_find_revision": "an operation of this node's own",
     "node/api/committee_service.py:_describe_entry": "it only calls `describe_fact`",
-    "node/commands/governance/member.py:describe_seat": "an operation of this node's own",
+    "node/membership/commands/member.py:describe_seat": "an operation of this node's own",
     "node/services/orders.py:order_fact": "an operation of this node's own",
     "node/services/orders.py:tell_fact": "an operation of this node's own",
     "node/api/node_service.py:_describe": "an operation of this node's own",
     "node/services/task_privacy.py:_record_past": "features/files/test_recipients_on_nodes.py",
     "node/services/task_privacy.py:_record": "features/files/test_recipients_on_nodes.py",
     "node/services/upgrades.py:_is_about": "an operation of this node's own",
-    "node/audit/proven.py:_check_about": "a proof",
+    "node/ledger/audit/proven.py:_check_about": "a proof",
     "node/grants/settler.py:_is_about": "what a token's request has cost",
     "node/grants/settler.py:_sum_paid": "what a token's request has cost",
 }
@@ -134,7 +134,7 @@ TRIED_ELSEWHERE = {
 def list_functions(needed):
     """Every function in those files of the product in which the pattern `needed` occurs: its file,
     the class it is in, and itself."""
-    for folder in ("crdt", "protocols/anomalies", "protocols/auction", "node", "devnet"):
+    for folder in ("crdt", "protocols/extras/anomalies", "protocols/auction", "node", "devnet"):
         pattern = "**/*.py" if folder == "node" else "*.py"
         for path in sorted((ROOT / folder).glob(pattern)):
             text = path.read_text()

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from node.consensus.vote_log import VoteLog, VoteLogError
 from node.ledger.ledger import Ledger, LedgerError
 from node.ledger.opening import SCHEMA
 from node.machine import sqlite_fitness
+from node.pbft.vote_log import VoteLog, VoteLogError
 from tests.ledger.network import MEMBERS, Network
 
 

@@ -8,12 +8,12 @@ import pytest
 import trio
 
 from crdt.facts import TaskOpened
-from node.audit.prune import find_target, prune
-from node.audit.verify import verify_ledger
-from node.consensus.driver import Driver
 from node.ledger import rows as ledger_rows
+from node.ledger.audit.prune import find_target, prune
+from node.ledger.audit.verify import verify_ledger
 from node.ledger.ledger import Ledger
 from node.ledger.troubles import Troubles
+from node.pbft.driver import Driver
 from protocols.step import Certified
 from tests.ledger.network import Network
 from tests.ledger.test_states import make_fresh

@@ -9,19 +9,19 @@ import pytest
 import trio
 
 from identity.errors import EconodeError
-from node.audit.log_page import read_log
-from node.audit.verify import Report, make_chain, verify_ledger
-from node.consensus.serving import Serving
+from node.ledger.audit.log_page import read_log
+from node.ledger.audit.verify import Report, make_chain, verify_ledger
 from node.ledger.ledger import Ledger, LedgerError
 from node.ledger.replay import replay
 from node.ledger.states import SNAPSHOTS_OWN_MAX
 from node.ledger.views import Views
+from node.pbft.serving import Serving
 from node.problem import Problem
 from node.services.reputation import Explainer
 from node.services.stake_facts import StakeFactsReader
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
+from protocols.ledger.proofs.state_tree import STATE_CHUNK_BYTES, is_chunk
 from protocols.messages import Batches, GiveState, OfferState
-from protocols.state_tree import STATE_CHUNK_BYTES, is_chunk
 from protocols.step import ServeBatches, ServeChunks, ServeOffer
 from tests.ledger.network import MEMBERS, Network
 from tests.ledger.peer_logs import PeerLogs as NoPeers

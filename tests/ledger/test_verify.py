@@ -14,8 +14,8 @@ from crdt.facts import TaskOpened
 from crdt.heads import ForkProof, sign_head
 from crdt.log import append
 from crdt.tasks import fold_task
-from node.audit.verify import Report, verify_ledger
-from node.audit.verify_committee import CommitteeCheck, _make_row
+from node.ledger.audit.verify import Report, verify_ledger
+from node.ledger.audit.verify_committee import CommitteeCheck, _make_row
 from node.ledger.ledger import Ledger, LedgerError
 from tests.crdt.samples import make_facts
 from tests.ledger.network import MEMBERS, Network, make_genesis

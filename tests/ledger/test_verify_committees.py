@@ -8,14 +8,14 @@ import pytest
 import trio
 
 from crdt.facts import CommitteeFormed, decode_fact, encode_fact
-from node.audit.verify import Report, verify_ledger
+from node.ledger.audit.verify import Report, verify_ledger
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch
-from protocols.committee import Committee
-from protocols.economy.members.committees import FormedGenesis, derive_founding
-from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
 from protocols.genesis import compute_formed_id
-from protocols.requests import parse_request
+from protocols.ledger.members.committees import FormedGenesis, derive_founding
+from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
+from protocols.ledger.requests import parse_request
+from protocols.pbft.committee import Committee
 from tests.ledger.network import MEMBERS, Network
 
 BOND = 1_000

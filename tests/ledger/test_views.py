@@ -9,8 +9,8 @@ from pycrdt import Doc, Map
 from crdt.facts import OfferedCapability
 from crdt.items import Card, Data
 from identity import keys
-from node.audit.verify import make_chain
 from node.ledger import views
+from node.ledger.audit.verify import make_chain
 from node.ledger.ledger import Ledger
 from node.ledger.views import Views
 from tests.ledger.network import CAPABILITY, Network

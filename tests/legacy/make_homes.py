@@ -19,8 +19,8 @@ import econode
 from devnet.bench.jobs.lab import Lab, open_lab
 from devnet.manifest import choose_ports
 from econode.client.transport import finish
-from econode.jobs.scheduler import Capacity
 from econode.node import Node
+from econode.tasks.scheduler import Capacity
 from econode.work import make_feeder
 from node.home.folder import Home
 from protocols.genesis import Parameters

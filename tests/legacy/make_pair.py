@@ -20,11 +20,11 @@ import httpx
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
 from node.home.folder import Home
-from tests.containers.images import make_layer, write_layout
-from tests.features.models import servers
-from tests.features.models.owners import list_models
 from tests.legacy.make_homes import FOLDER
 from tests.legacy.pairs import Pair, find_job
+from tests.models import servers
+from tests.models.owners import list_models
+from tests.sandbox.containers.images import make_layer, write_layout
 from tests.waiting import wait_until
 
 ORIGIN = Path("/tmp/econode-kept")

@@ -2,8 +2,8 @@
 
 import pytest
 
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.legacy.pairs import TOO_OLD, find_job, open_old_pair
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]
 

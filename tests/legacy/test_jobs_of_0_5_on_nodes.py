@@ -5,8 +5,8 @@ import os
 import pytest
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.legacy.pairs import PARTNERS, find_job, open_old_pair
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(600)]

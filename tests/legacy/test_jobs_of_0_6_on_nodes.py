@@ -6,9 +6,9 @@ import re
 import pytest
 
 from devnet.bench.jobs.gates import SCRIPT, Gates
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.containers.images import make_system, pack_tree, write_layout
 from tests.legacy.pairs import PARTNERS, TOO_OLD, find_job, open_old_pair
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.sandbox.containers.images import make_system, pack_tree, write_layout
 from tests.waiting import wait_until
 
 pytestmark = pytest.mark.timeout(600)

@@ -1,7 +1,7 @@
 """The ledgers in `homes/` replay to the entries and states that their members signed.
 
 If this fails, a final version of the rules or the form of its state has changed. Put the change
-into a new version (`protocols/economy/semantics.py`); never make the homes again.
+into a new version (`protocols/ledger/semantics.py`); never make the homes again.
 """
 
 import sqlite3
@@ -11,20 +11,20 @@ from contextlib import closing
 import pytest
 
 from identity.errors import EconodeError, InvalidSchema
-from node.audit.verify import make_chain, verify_ledger
 from node.cli import run
 from node.home.config_file import load_config
 from node.home.folder import Home
+from node.ledger.audit.verify import make_chain, verify_ledger
 from node.ledger.excerpts import ExcerptStore
 from node.ledger.ledger import Ledger
 from node.ledger.replay import replay
 from node.ledger.states import read_checkpoint
-from protocols.economy.chain import Chain
+from protocols.ledger.chain import Chain
 from tests.archives import extract
 from tests.legacy.make_homes import FOLDER, LIGHT, MEMBERS
 
 COMMITS = ("4485652", "270ddf4", "f276da20", "55ff459b", "b6d4dc9e", "c43813e5")
-CHANGED = "a final rule has changed: give it a new version in protocols/economy/semantics.py"
+CHANGED = "a final rule has changed: give it a new version in protocols/ledger/semantics.py"
 
 
 @pytest.fixture(params=COMMITS)

@@ -10,17 +10,17 @@ import pytest
 
 from devnet.bench.jobs.gates import Gates
 from devnet.manifest import choose_ports
-from econode.folders.history import locate_history
+from econode.exec.folders.history import locate_history
 from econode.machine.cache_folder import CACHE_VARIABLE
-from node.audit.verify import verify_ledger
+from node.exec.system.store import SystemStore
 from node.home.folder import Home
+from node.ledger.audit.verify import verify_ledger
 from node.machine.clock import CLOCK_FILE_VARIABLE
-from node.systems.store import SystemStore
 from tests.archives import extract
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.legacy.make_homes import FOLDER
 from tests.legacy.make_pair import ANSWERS, DONE_INPUTS, INPUTS, MODEL, NOTE, ORIGIN
 from tests.legacy.pairs import PARTNERS, Pair
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
 

@@ -9,8 +9,8 @@ from types import ModuleType
 
 import pytest
 
-from node.features.extras.actors.programs import ClassProgram
-from protocols.actors.records import Program
+from node.extras.actors.programs import ClassProgram
+from protocols.extras.actors.records import Program
 from tests.legacy import compare, record
 
 RELEASES = sorted(path.stem for path in record.FOLDER.glob("*.txt"))
@@ -21,7 +21,7 @@ STORED_NAMES = {
     "econode.file_list.NamedFile": "econode.formats.file_list",
     "econode.files.AsyncFiles": "econode.client.files",
     "econode.lease.Lease": "econode.client.lease",
-    "econode.runs.progress": "econode.selling.runs",
+    "econode.runs.progress": "econode.agents.runs",
     "econode.script.ScriptResult": "econode.formats.script",
     "econode.subject.Subject": "econode.formats.subject",
 }

@@ -7,11 +7,11 @@ import pytest
 
 from devnet.processes import stop_all
 from node.home.folder import Home
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.models import servers
-from tests.features.models.owners import list_models
-from tests.features.native.seller import needs_landlock
+from tests.functions.native.seller import needs_landlock
 from tests.legacy.pairs import PARTNERS, find_job, open_old_pair
+from tests.models import servers
+from tests.models.owners import list_models
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
 FUNCTION = """\

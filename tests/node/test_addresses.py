@@ -8,8 +8,8 @@ import pytest
 
 from node.home import addresses, interfaces
 from node.home.distance import choose_varied, find_distance, find_internet_hosts
-from node.links.names import resolve
 from node.maintenance.doctor_network import try_connect
+from node.network.links.names import resolve
 
 
 @pytest.mark.parametrize(

@@ -4,8 +4,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.features.extras.light.proofs import LightProofs
-from node.features.ledger.crossings.service import CrossingService
+from node.extras.light.proofs import LightProofs
+from node.ledger.crossings.service import CrossingService
 from node.problem import Problem
 
 IDS = ("ab01", "ab02")

@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from node import cli
-from node.audit.verify import verify_ledger
 from node.home.config_file import render_config
 from node.home.folder import Home
 from node.ledger import migrations
+from node.ledger.audit.verify import verify_ledger
 from node.machine.disk_words import describe, explain
 from node.maintenance import doctor
 from tests.ledger import test_verify

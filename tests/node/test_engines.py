@@ -8,12 +8,12 @@ from pathlib import Path
 import pytest
 
 from devnet.containers.move_home import move_home
-from node.containers import engine_options
 from node.home import addresses, interfaces
 from node.home.folder import Home
 from node.machine import engines
 from node.machine.engines import Engine
 from node.problem import Problem
+from node.sandbox.containers import engine_options
 
 HAS_LOCKS = os.path.exists("/proc/locks")
 

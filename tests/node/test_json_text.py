@@ -10,9 +10,9 @@ from hypothesis import strategies as st
 from econode.text.json_text import can_be_seen, escape_json, escape_json_bytes
 from node.api import bodies
 from node.client import http
-from node.features.joining.invitations.file import read_file
-from node.features.joining.invitations.founding import Founder
 from node.home.folder import Home
+from node.membership.invitations.file import read_file
+from node.membership.invitations.founding import Founder
 from node.problem import Problem
 
 FOREIGN = "\x00\x1b\x7f\x85\x9b\xad\u034f\u061c\u200b\u200f\u2028\u2029\u202e\u2066\ufeff\U000e0041"

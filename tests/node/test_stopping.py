@@ -8,8 +8,8 @@ import trio
 from libp2p.stream_muxer.exceptions import MuxedStreamReset
 
 from node.ledger.troubles import Troubles
-from node.links.faults import Faults
-from node.links.side_streams import SideStreams
+from node.network.links.faults import Faults
+from node.network.links.side_streams import SideStreams
 
 
 async def fail_at_the_stop(stop, *_):

@@ -10,17 +10,17 @@ import pytest
 import trio
 
 from econode.errors import Error
-from econode.folders.history import History, locate_history
-from econode.formats.commands.manifest import make_key
+from econode.exec.folders.history import History, locate_history
+from econode.exec.formats.manifest import make_key
+from econode.functions.results.cache import Cache
 from econode.gateways.a2a_tasks import TaskBook
-from econode.jobs.record import InputLocation
 from econode.machine.databases import Format, NewerFormat, open_database
-from econode.pool.results.cache import Cache
 from econode.problem import Problem
+from econode.tasks.record import InputLocation
 from node.commands.access.a2a import _open_task_store
-from node.features.ledger.recovery import side_files
-from node.features.pooling.runs.store import RunStore
-from node.folders.chunk_store import ChunkStore, NewerStore
+from node.exec.folders.chunk_store import ChunkStore, NewerStore
+from node.exec.queue.store import RunStore
+from node.ledger.recovery import side_files
 
 SAMPLE = Format(1, ("CREATE TABLE IF NOT EXISTS rows (value)",), "PRAGMA journal_mode = WAL;")
 

@@ -6,7 +6,6 @@ from collections.abc import Sequence
 from crdt.log import Head
 from identity import envelope, schema
 from identity.errors import InvalidBytes
-from protocols.committee import Committee
 from protocols.messages import (
     VOTE_TYPES,
     AskMemory,
@@ -26,6 +25,7 @@ from protocols.messages import (
     ViewChange,
     Votes,
 )
+from protocols.pbft.committee import Committee
 from protocols.pbft.evidence import check_equivocation
 from protocols.step import Equivocation, Executed, Send, Step
 from tests.pbft.scenario_words import START_MS, Batch, Words

@@ -17,8 +17,7 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context, Statement
 from identity.keys import PrivateKey
-from protocols.committee import Committee
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     Body,
     JoinCommittee,
@@ -37,6 +36,7 @@ from protocols.messages import (
     ViewChange,
     compute_batch_digest,
 )
+from protocols.pbft.committee import Committee
 from tests.pbft.world import COMMITTEE, NETWORK, NonceApplication, make_keys
 
 START_MS = 1_000_000

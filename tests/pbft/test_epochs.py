@@ -5,7 +5,7 @@ import pytest
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.errors import InvalidBytes
-from protocols.economy.operations.operation import JoinCommittee, LeaveCommittee
+from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee
 from protocols.messages import COMMIT_KIND, PREPARE_KIND, Commit, Prepare, PrePrepare, Votes
 from protocols.pbft.evidence import check_equivocation
 from protocols.router import encode_frame

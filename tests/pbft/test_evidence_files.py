@@ -15,10 +15,10 @@ from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from protocols import evidence
-from protocols.committee import Committee
-from protocols.evidence import Evidence, UnknownMembers
+from protocols.ledger import evidence
+from protocols.ledger.evidence import Evidence, UnknownMembers
 from protocols.messages import PREPARE_KIND, Prepare
+from protocols.pbft.committee import Committee
 
 NETWORK = hashlib.sha256(b"network").digest()
 KEYS = sorted((PrivateKey(bytes([n]) * 32) for n in range(1, 5)), key=lambda key: key.public)

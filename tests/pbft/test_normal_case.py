@@ -2,7 +2,7 @@
 
 import pytest
 
-from protocols.economy.operations.operation import Operation, Transfer
+from protocols.ledger.operations.operation import Operation, Transfer
 from protocols.messages import Batches, CommittedBatch
 from protocols.pbft.pace import GAP_MS_ALLOWED
 from protocols.pbft.pool import GATHER_MS, GATHER_MS_MAX, GATHER_OPERATIONS_MAX, Pool, Request

@@ -3,8 +3,8 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from protocols.committee import compute_faults, compute_quorum
 from protocols.pbft.clock import SLOWER_SHARE, OwnClock, compute_median
+from protocols.pbft.committee import compute_faults, compute_quorum
 
 HOUR_MS = 3_600_000
 START_MS = 1_000 * HOUR_MS

@@ -12,8 +12,8 @@ from hypothesis import strategies as st
 from identity import envelope, schema
 from identity.envelope import Context, Statement
 from identity.errors import InvalidBytes
-from protocols.committee import Committee, compute_faults, compute_quorum
 from protocols.messages import COMMIT_KIND, Commit
+from protocols.pbft.committee import Committee, compute_faults, compute_quorum
 from protocols.pbft.proof import check_commit_proof
 from protocols.pbft.quorum import Tally
 from tests.pbft.scenario_words import spoil

@@ -9,7 +9,7 @@ import itertools
 
 import pytest
 
-from protocols.committee import compute_faults
+from protocols.pbft.committee import compute_faults
 from tests.pbft.world import World
 from tests.variations import keep_in_ci
 

@@ -5,7 +5,7 @@ import pytest
 
 from identity import schema
 from identity.errors import InvalidBytes
-from protocols.economy.operations.operation import JoinCommittee, LeaveCommittee
+from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee
 from protocols.messages import OfferState
 from protocols.pbft import state_transfer
 from protocols.pbft.followed import EndSeeker, Followed

@@ -5,8 +5,8 @@ from hashlib import sha256
 from hypothesis import given
 from hypothesis import strategies as st
 
+from protocols.ledger.splits import OwnBatch, Search, compute_digest
 from protocols.messages import Batches, CommittedBatch
-from protocols.splits import OwnBatch, Search, compute_digest
 
 COMMITTEE = bytes(16)
 TIMES = st.lists(st.integers(0, 2), max_size=60)

@@ -5,7 +5,7 @@ import random
 import msgspec
 import pytest
 
-from protocols.economy.outages import LATENESS_MS_MAX
+from protocols.ledger.outages import LATENESS_MS_MAX
 from protocols.messages import Status
 from protocols.pbft.pace import DEBT_MS_MAX, GAP_MS_ALLOWED, Pace
 from protocols.pbft.suspicion import EARLY_PAUSE_MS, LINK_GRACE_MS

@@ -12,8 +12,7 @@ from identity import cbor, envelope, schema
 from identity.envelope import Context, Statement
 from identity.errors import InvalidSchema
 from identity.keys import PrivateKey
-from protocols.committee import Committee
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
     AnyBody,
@@ -22,6 +21,8 @@ from protocols.economy.operations.operation import (
     Operation,
     Transfer,
 )
+from protocols.ledger.proofs.state_tree import STATE_BYTES_MAX, digest_state
+from protocols.ledger.requests import parse_request
 from protocols.messages import (
     VOTE_TYPES,
     Batches,
@@ -32,12 +33,11 @@ from protocols.messages import (
     Submit,
 )
 from protocols.pbft.application import Outcome
+from protocols.pbft.committee import Committee
 from protocols.pbft.core import Core
 from protocols.pbft.pool import Request
 from protocols.pbft.trail import Trail
-from protocols.requests import parse_request
 from protocols.router import Router, Seat, decode_frame, encode_frame, pack_votes
-from protocols.state_tree import STATE_BYTES_MAX, digest_state
 from protocols.step import (
     Executed,
     Persist,

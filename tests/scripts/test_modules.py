@@ -10,12 +10,12 @@ from hypothesis import strategies as st
 from wasmtime import wat2wasm
 
 from econode.formats.script import pack, read
-from node.agents.offers import list_capabilities
+from node.agents.capabilities import list_capabilities
+from node.agents.work.executor import Completed, Executor, Limits
 from node.home.built_in import WASM
 from node.home.config import Config
 from node.scripts import compiler, modules, wasi
 from node.scripts.disk import CREATE, DIRECTORY, DISK_BYTES_MAX, NAMES_MAX, Denied, Disk, Errno
-from node.work.executor import Completed, Executor, Limits
 
 
 def make(body, more='(memory (export "memory") 1)'):

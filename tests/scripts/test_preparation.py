@@ -14,7 +14,7 @@ import msgspec
 import pytest
 
 from econode.formats.script import pack
-from node.agents.offers import list_capabilities
+from node.agents.capabilities import list_capabilities
 from node.home.built_in import FILE_STATS, PYTHON, WASM
 from node.home.capability import make_spec
 from node.home.config import Config

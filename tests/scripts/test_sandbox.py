@@ -15,7 +15,9 @@ from hypothesis import strategies as st
 
 from econode.formats.script import pack, unpack
 from econode.work import Result
-from node.agents.offers import list_capabilities
+from node.agents.capabilities import list_capabilities
+from node.agents.work.executor import Completed, Executor, Limits
+from node.agents.work.worker_process import environment
 from node.home.built_in import PYTHON
 from node.home.config import Config
 from node.problem import Problem
@@ -24,8 +26,6 @@ from node.scripts.disk import DISK_BYTES_MAX, Disk
 from node.scripts.host import Ended
 from node.scripts.prepare import CACHE_VARIABLE, can_run_scripts, prepare_scripts
 from node.scripts.python import OUT_OF_FUEL
-from node.work.executor import Completed, Executor, Limits
-from node.work.worker_process import environment
 
 LOOKS_AROUND = """
 import datetime, json, os, random, statistics, sys, time, uuid

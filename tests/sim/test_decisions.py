@@ -8,8 +8,8 @@ from devnet.sim.market.decisions import CHEATS, run_poll, run_pure_buyer
 from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
-from protocols.economy.books import Books
-from protocols.economy.model import Task
+from protocols.ledger.books import Books
+from protocols.ledger.model import Task
 
 
 @pytest.mark.full

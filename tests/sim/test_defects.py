@@ -31,7 +31,7 @@ def test_a_defect_fits_and_leaves_no_trace(defect):
 
 
 def test_a_defect_that_does_not_fit_is_an_error():
-    edit = Edit("protocols.committee:compute_quorum", "no such line", "")
+    edit = Edit("protocols.pbft.committee:compute_quorum", "no such line", "")
     with pytest.raises(DefectDoesNotFit, match="no such line"), applied(Defect("x", "", (edit,))):
         pass
 

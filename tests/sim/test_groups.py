@@ -7,8 +7,8 @@ import pytest
 from crdt.own_log import OwnLog
 from devnet.sim.groups import life
 from node.cli import run
-from protocols.agents import attendance, seating
-from protocols.economy.members import votes
+from protocols.ledger.members import votes
+from protocols.membership import attendance, seating
 
 GROWN, REPLACED = 100, 103
 """Seeds in which the committee grows, and a lost key is replaced."""

@@ -53,8 +53,8 @@ from devnet.sim.market.trial import (
     run_pair,
 )
 from devnet.sim.market.world import MarketWorld
-from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
+from protocols.ledger.state import EconomyState
 from tests.variations import keep_in_ci
 
 SCENARIO_SEED = 5

@@ -27,7 +27,7 @@ def test_the_referee_agrees_with_every_draw_and_tasks_with_needs_are_done(seed):
 
 def test_the_referee_finds_awards_beyond_a_machine():
     edit = (
-        "protocols.economy.tasks.in_use:has_free",
+        "protocols.ledger.task_rules.in_use:has_free",
         "available = subtract(available, other.amounts)",
         "pass",
     )
@@ -36,7 +36,7 @@ def test_the_referee_finds_awards_beyond_a_machine():
 
 
 def test_the_referee_finds_verifiers_that_lack_the_needs():
-    edit = ("protocols.economy.books:Books.select_able", "and resources.meets(needs)", "")
+    edit = ("protocols.ledger.books:Books.select_able", "and resources.meets(needs)", "")
     with applied(make("unfit_verifiers", "", edit)):
         found = (each for seed in range(1, 9) for each in run(seed).referee.violations)
         assert any("may not be drawn" in each for each in found)

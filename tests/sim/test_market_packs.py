@@ -12,8 +12,8 @@ from devnet.sim.market.packs.trial import (
 )
 
 ATTACKS = {attack.name: attack for attack in PACK_ATTACKS}
-SPOT = "protocols.economy.tasks.spot"
-TOLERANCE = "protocols.economy.tasks.tolerance"
+SPOT = "protocols.ledger.task_rules.spot"
+TOLERANCE = "protocols.ledger.task_rules.tolerance"
 
 
 @pytest.mark.full
@@ -36,7 +36,7 @@ def test_attacks_on_packs_break_no_rule_and_blatant_ones_lose_at_once():
         (
             "fake_10_deliver_if_missed",
             (
-                "protocols.economy.checking.spot:SpotByMembers.compute_withholding",
+                "protocols.ledger.checking.spot:SpotByMembers.compute_withholding",
                 "task.price",
                 "0",
             ),

@@ -8,7 +8,7 @@ from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.purse import compute_earnings, compute_gain, count_fees
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
-from protocols.economy.semantics import SUPPORTED
+from protocols.ledger.semantics import SUPPORTED
 from tests.sim.test_market import list_facts
 
 WORK = b"c" * 32

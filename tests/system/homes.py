@@ -12,7 +12,7 @@ import econode
 from devnet.bench.jobs.lab import Lab
 from devnet.namespaces import Access, Internet
 from devnet.processes import stop_all
-from node.features.joining.router.stun import ask_servers
+from node.network.router.stun import ask_servers
 from node.problem import Problem
 from tests.system.namespaces import require
 from tests.waiting import wait_until

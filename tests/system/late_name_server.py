@@ -10,8 +10,8 @@ import dns.message
 import dns.rrset
 import trio
 
-from node.links.transport import PeerAddress
-from tests.node.linking import exchange, find_link, make, running
+from node.network.links.transport import PeerAddress
+from tests.network.links.linking import exchange, find_link, make, running
 from tests.waiting import until
 
 SERVER = "127.0.0.2"

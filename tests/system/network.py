@@ -35,9 +35,9 @@ from node.home.config_file import render_config, render_table
 from node.home.folder import Home
 from node.ledger.rows import decode_list
 from node.problem import Problem
-from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
-from protocols.invitation import Contact, Invitation, write_line
+from protocols.ledger.semantics import SUPPORTED
+from protocols.membership.invitation import Contact, Invitation, write_line
 from tests.placing import require_networks_marker
 
 ROOT = Path(__file__).resolve().parent.parent.parent

@@ -7,7 +7,7 @@ transfer may carry a note, and it says one thing more in a hop message.
 import shutil
 from pathlib import Path
 
-from protocols.economy.semantics import SUPPORTED
+from protocols.ledger.semantics import SUPPORTED
 from tests.system.network import ROOT
 
 RELEASE = "99.1.0"
@@ -19,7 +19,7 @@ PATCHES = {
     "econode/version.py": [
         ("        return metadata.version(distribution)", f'        return "{RELEASE}"'),
     ],
-    "protocols/economy/semantics.py": [
+    "protocols/ledger/semantics.py": [
         ("    RevealWork,\n)", "    RevealWork,\n    Transfer,\n)"),
         (")\nADDED", VERSION + ")\nADDED"),
         (
@@ -27,11 +27,11 @@ PATCHES = {
             f'ADDED: tuple[Added, ...] = (Added(Transfer, "note", {NEXT}), ',
         ),
     ],
-    "protocols/economy/operations/operation.py": [
+    "protocols/ledger/operations/operation.py": [
         ('tag="transfer"):', 'tag="transfer", omit_defaults=True):'),
         ("\n\n\nclass Bond(", "\n    note: Name | None = None\n\n\nclass Bond("),
     ],
-    "protocols/economy/members/fees.py": [
+    "protocols/ledger/members/fees.py": [
         ("    fee = books.parameters.operation_fee\n", f"    fee = {TWICE}\n"),
     ],
     "protocols/messages.py": [

@@ -12,8 +12,8 @@ from concurrent.futures import ThreadPoolExecutor
 import econode
 from devnet.manifest import choose_ports
 from devnet.scripted_model import Script, serving
-from node.features.models.models.routes import LIST as LIST_MODELS
 from node.home.config import Capability
+from node.models.routes import LIST as LIST_MODELS
 from tests.system.dask_cluster import Dask
 from tests.system.network import ROOT, wait_reached, wait_until
 from tests.system.own_service import OwnService

@@ -7,9 +7,9 @@ import trio
 from crdt.facts import TaskOpened
 from identity.errors import EconodeError
 from node.cli import main
-from node.features.tasks.tasks.service import TaskService
 from node.ledger.history import read_task_facts
 from node.services.files import Files
+from node.tasks.service import TaskService
 
 
 async def take(self, prefix):

@@ -17,7 +17,7 @@ from a2a.utils import errors
 from google.protobuf.json_format import MessageToDict
 
 from econode import connect as connect_node
-from tests.features.offers.test_serve_on_nodes import WORDS, Serving
+from tests.agents.offers.test_serve_on_nodes import WORDS, Serving
 from tests.system.holder import Holder
 from tests.system.network import ROOT, econode, make_environment, wait_until
 from tests.system.test_programs import run

@@ -5,7 +5,7 @@ import pytest
 from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
     Export,

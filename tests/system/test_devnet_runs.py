@@ -15,9 +15,9 @@ from pathlib import Path
 import psutil
 import pytest
 
-from node.audit.verify import verify_ledger
 from node.client import client
 from node.home.folder import Home
+from node.ledger.audit.verify import verify_ledger
 from tests.system.network import ROOT, Done, econode, make_environment, wait_until
 
 FILES = 24

@@ -22,13 +22,13 @@ from node.feature import load_features
 from node.home.config import Capability
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
-from protocols import evidence
-from protocols.economy.operations.operation import BLOB_BYTES_MAX, Transfer
-from protocols.economy.operations.payments import PayAll, Payment
-from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
-from protocols.submitter import Submitter
-from tests.features.evidence.test_on_nodes import make_votes
+from protocols.ledger import evidence
+from protocols.ledger.operations.operation import BLOB_BYTES_MAX, Transfer
+from protocols.ledger.operations.payments import PayAll, Payment
+from protocols.ledger.semantics import SUPPORTED
+from protocols.pbft.submitter import Submitter
+from tests.ledger.evidence.test_on_nodes import make_votes
 from tests.system.conftest import ACCOUNT, INSIDER
 from tests.system.holder import OTHER
 from tests.system.lossy import Asker, Proxy, ask_as_person, ask_as_program, read, read_facts

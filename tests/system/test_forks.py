@@ -11,7 +11,7 @@ from devnet.manifest import choose_ports
 from identity.keys import compute_peer_id
 from node.home.folder import Home
 from node.problem import Problem
-from tests.features.evidence.test_on_nodes import (
+from tests.ledger.evidence.test_on_nodes import (
     FELLOWS,
     LIAR,
     TELLER,

@@ -6,9 +6,9 @@ from functools import partial
 import trio
 
 from identity.keys import PrivateKey
-from node.links.transport import PeerAddress, Transport
-from protocols.economy.operations.operation import Bond
-from protocols.submitter import Submitter
+from node.network.links.transport import PeerAddress, Transport
+from protocols.ledger.operations.operation import Bond
+from protocols.pbft.submitter import Submitter
 from tests.system.network import Network
 from tests.waiting import until
 

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 import econode
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.system.network import ROOT, RealNode, wait_until
 from tests.system.page_steps import make_address
 from tests.system.releases import unpack_release

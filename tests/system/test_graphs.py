@@ -9,9 +9,9 @@ import pytest
 import econode
 from identity.errors import InvalidBytes
 from node.home.folder import read_genesis
-from protocols.graphs import receipt as graph_receipt
-from protocols.graphs.receipt import Receipt
-from protocols.light import make_anchor
+from protocols.extras.graphs import receipt as graph_receipt
+from protocols.extras.graphs.receipt import Receipt
+from protocols.ledger.proofs.light import make_anchor
 from tests.system.network import econode as run_command
 from tests.system.network import wait_until
 

@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 
 from devnet.bench.jobs.lab import Lab
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.system.network import ROOT, wait_until
 from tests.system.page_steps import make_address
 from tests.system.pages import Desk, list_shown

@@ -20,13 +20,12 @@ from devnet.bench.overload.misdeeds import make_garbage
 from identity import envelope, keys, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
-from node.consensus.driver import VIOLATION_BYTES
-from node.links.host import DialError, Host
+from node.network.links.host import DialError, Host
+from node.pbft.driver import VIOLATION_BYTES
 from node.problem import Problem
-from protocols.committee import Committee
-from protocols.economy.members.fees import SHARED_MIN
-from protocols.economy.operations.operation import OPERATION_KIND, Operation, Transfer
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
+from protocols.ledger.members.fees import SHARED_MIN
+from protocols.ledger.operations.operation import OPERATION_KIND, Operation, Transfer
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,
@@ -50,6 +49,7 @@ from protocols.messages import (
     Votes,
     compute_batch_digest,
 )
+from protocols.pbft.committee import Committee
 from tests.system.conftest import ACCOUNT, INSIDER, OTHER_ACCOUNT
 from tests.system.network import POLL_S, Network, RealNode
 

@@ -7,9 +7,9 @@ import pytest
 import econode
 from identity.keys import PrivateKey, compute_peer_id
 from node.machine.clock import read_clock_ms
-from protocols.economy.operations.operation import Transfer
-from protocols.invitation import read_line
-from protocols.submitter import Submitter
+from protocols.ledger.operations.operation import Transfer
+from protocols.membership.invitation import read_line
+from protocols.pbft.submitter import Submitter
 from tests.system.network import run_alone, wait_until
 
 HOUR_MS = 3_600_000

@@ -8,7 +8,7 @@ import pytest
 
 import econode
 from node.client.unanswered import Unanswered
-from node.features.extras.actors.schemas import ActorOrder
+from node.extras.actors.schemas import ActorOrder
 from tests.system.holder import Holder
 from tests.system.network import ROOT, RealNode, wait_until
 

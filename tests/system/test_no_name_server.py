@@ -35,7 +35,7 @@ def offline(request, tmp_path):
 
 def test_a_restore_loads_libp2p_where_its_resolver_fails(offline):
     program = (
-        "import dns.resolver, node.features.ledger.recovery.genesis\n"
+        "import dns.resolver, node.ledger.recovery.genesis\n"
         "print('loaded')\n"
         "dns.resolver.Resolver()\n"
     )

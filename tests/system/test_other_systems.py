@@ -74,7 +74,7 @@ def share_the_multicast_port():
 
     import trio
 
-    from node.nearby.group import Group
+    from node.network.nearby.group import Group
 
     async def talk():
         with Group([IPv4Interface("127.0.0.1/8")]) as one, Group([IPv4Interface("127.0.0.1/8")]):

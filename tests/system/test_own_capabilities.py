@@ -10,7 +10,7 @@ import pytest
 
 from node.home.config import Capability
 from node.schemas.service import TASK_STATES, TaskRequest
-from protocols.economy.task_terms import compute_escrow
+from protocols.ledger.task_terms import compute_escrow
 from tests.system.conftest import DURATION_MS, MISBEHAVING, PATIENT, count_offers
 from tests.system.network import ROOT, Network, wait_until
 

@@ -14,7 +14,7 @@ from devnet.scripted_model import Script, serving
 from devnet.word_count import WORD_COUNT
 from node.home.built_in import BUILT_IN
 from node.home.config import Capability
-from tests.features.native.seller import needs_landlock
+from tests.functions.native.seller import needs_landlock
 from tests.system.network import ROOT, wait_until
 from tests.system.page_steps import EXAMPLES, STEPS, lay_out, make_address
 from tests.system.pages import BLOCK, PAGES, Desk, list_foreign_hosts, list_shown

@@ -13,10 +13,10 @@ from devnet.bench.jobs.terminal import run_on_terminal
 from devnet.manifest import choose_ports
 from devnet.processes import stop_all
 from node.home.folder import Home
-from tests.containers.conftest import _require_bubblewrap  # noqa: F401
-from tests.features.models import servers
-from tests.features.native.seller import needs_landlock
+from tests.functions.native.seller import needs_landlock
 from tests.legacy.pairs import Pair, open_old_pair
+from tests.models import servers
+from tests.sandbox.containers.conftest import _require_bubblewrap  # noqa: F401
 from tests.waiting import wait_until
 
 pytestmark = [pytest.mark.full, pytest.mark.timeout(900), needs_landlock]

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 import econode
-from econode.jobs.feeder import TASKS_PER_REQUEST
+from econode.tasks.feeder import TASKS_PER_REQUEST
 from tests.system.conftest import count_offers
 from tests.system.network import ROOT, make_environment, wait_until
 

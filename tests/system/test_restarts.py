@@ -13,8 +13,8 @@ import trio
 from identity import envelope
 from identity.keys import PrivateKey, parse_peer_id
 from node.client import client
-from node.links.gossip import PUBLISH_BURST_MAX
-from node.links.transport import PeerAddress, Transport
+from node.network.links.gossip import PUBLISH_BURST_MAX
+from node.network.links.transport import PeerAddress, Transport
 from node.problem import Problem
 from tests.system.network import FREE, POLL_S, WAIT_S_MAX, Network, RealNode, wait_until
 

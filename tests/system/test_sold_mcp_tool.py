@@ -8,7 +8,7 @@ import pytest
 from a2a.client import A2ACardResolver
 from google.protobuf.json_format import MessageToDict, ParseDict
 
-from tests.features.offers.test_serve_on_nodes import Serving
+from tests.agents.offers.test_serve_on_nodes import Serving
 from tests.system.network import wait_until
 from tests.system.test_a2a import EXTENSION, Door, ask, connect, send
 from tests.system.test_mcp import call, open_http

@@ -13,7 +13,7 @@ import trio
 
 import econode
 from econode.machine.syncing import write_atomic
-from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
+from node.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
 from node.schemas.service import TaskRequest

@@ -9,7 +9,7 @@ from node.home.config import Capability
 from node.problem import Problem
 from node.schemas.service import TaskRequest
 from node.schemas.upgrades import UpgradeMember
-from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH
+from protocols.ledger.operations.operation import OPERATION_KIND, STATEMENT_EPOCH
 from tests.system.conftest import ACCOUNT, DURATION_MS, PATIENT
 from tests.system.network import Network, RealNode, econode, wait_until
 from tests.system.newer import NEXT, RELEASE, make_newer

@@ -9,7 +9,7 @@ import pytest
 from devnet.bench.jobs.batch import NAMES, Item, map_items, sell_naps
 from devnet.bench.jobs.lab import LOOPBACK, Lab
 from devnet.processes import stop_all
-from protocols.economy.semantics import SUPPORTED
+from protocols.ledger.semantics import SUPPORTED
 from tests.system.network import wait_until
 from tests.system.releases import unpack_release
 

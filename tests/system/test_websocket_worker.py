@@ -7,8 +7,8 @@ import pytest
 
 from devnet.manifest import choose_ports
 from node.schemas.service import TaskRequest
-from tests.features.offers.test_serve_on_nodes import Serving
-from tests.node.web import run_nginx
+from tests.agents.offers.test_serve_on_nodes import Serving
+from tests.network.links.web import run_nginx
 from tests.system.network import Network, wait_until
 
 WORK = "import hashlib\ndef digest(data):\n    return hashlib.sha256(data).digest() + data[::2]\n"

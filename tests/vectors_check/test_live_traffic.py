@@ -15,7 +15,7 @@ from devnet.sim.statements import list_statements
 from devnet.vectors.cddl import TARGET
 from devnet.vectors.fixtures.kinds import list_kinds
 from identity import envelope
-from node.links.framing import FrameSplitter
+from node.network.links.framing import FrameSplitter
 from protocols.messages import FRAME_BYTES_MAX, Hop, Propose, Submit
 from protocols.router import AnyHop, decode_frame
 from tests.system.network import ROOT, make_environment

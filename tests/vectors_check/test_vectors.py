@@ -25,13 +25,13 @@ from devnet.vectors.form import CELL_TESTS_MAX, InvalidVectors, decode_file
 from devnet.vectors.generate import MANIFEST, README, SCHEMA, find_folder, write
 from devnet.vectors.generators.operation_steps import name_kind
 from devnet.vectors.verify import find_vector, read_folder, read_traces, replay, verify
-from econode.formats.commands.messages import Request, Response
+from econode.exec.formats.messages import Request, Response
 from identity import envelope, schema
 from node.cli import run
 from protocols.calls.messages import decode_call_message
-from protocols.economy.operations.operation import AnyBody, decode_operation
-from protocols.economy.semantics import SUPPORTED
-from protocols.state_tree import digest_state
+from protocols.ledger.operations.operation import AnyBody, decode_operation
+from protocols.ledger.proofs.state_tree import digest_state
+from protocols.ledger.semantics import SUPPORTED
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
 NEEDED = {
@@ -105,7 +105,7 @@ def test_bids_the_queue_and_streams_have_valid_vectors(files):
     for kind, field in (("call-quote", "bid"), ("call-quote", "queues"), ("call-bill", "ran_ms")):
         assert {getattr(decode_call_message(data), field) for data in valid[kind]} - {msgspec.UNSET}
     for struct in get_args(Request | Response):
-        if struct.__module__.startswith("protocols.runs."):
+        if struct.__module__.startswith("protocols.exec."):
             assert valid[f"command-{struct.__struct_config__.tag}"]
 
 

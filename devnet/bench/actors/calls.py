@@ -26,7 +26,7 @@ from devnet.bench.report import Recorder, Report
 from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from econode.actor import ActorRef
 from node.client.client import NodeClient
-from node.features.extras.actors.schemas import ActorOrder
+from node.extras.actors.schemas import ActorOrder
 from node.home.folder import Home
 from node.problem import Problem
 

@@ -20,7 +20,7 @@ from devnet.bench.jobs.owners import Owners
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback, open_routers
 from node.home.folder import Home
-from protocols.agents.attendance import SILENT_MS, STEADY_MS
+from protocols.membership.attendance import SILENT_MS, STEADY_MS
 
 ANN, BOB, CY, DI, EVE = NAMES = "ann", "bob", "cy", "di", "eve"
 REACHABLE = ANN, CY

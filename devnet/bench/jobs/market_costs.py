@@ -10,8 +10,8 @@ from dataclasses import dataclass
 from itertools import combinations
 from typing import Literal
 
-from protocols.economy.task_terms import DEFAULT_TERMS, compute_bonus
 from protocols.genesis import Parameters
+from protocols.ledger.task_terms import DEFAULT_TERMS, compute_bonus
 
 Way = Literal["tasks", "calls"]
 

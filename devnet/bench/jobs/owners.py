@@ -16,8 +16,8 @@ from devnet.bench.jobs.lab import Lab
 from devnet.bench.jobs.sites import Site
 from econode.machine.syncing import write_atomic
 from econode.node import Node
-from node.features.joining.seats.steward import POLL_SECONDS
 from node.machine.clock import CLOCK_FILE_VARIABLE
+from node.membership.seats.steward import POLL_SECONDS
 
 TRADE_S_MAX = 180.0
 

@@ -24,12 +24,12 @@ from devnet.bench.jobs.gates import Gates
 from devnet.bench.jobs.night import ANN, Night
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback
+from econode.exec.formats.sweep_rules import UNREACHABLE
 from econode.exec.place.auction import make_offer
 from econode.exec.place.award import Demand, compute_score
-from econode.formats.commands.sweep_rules import UNREACHABLE
 from econode.schemas.commands import CommandBid, CommandBids
 from node.problem import Problem
-from protocols.runs.placing import UNREACHABLE_SECONDS_MAX
+from protocols.exec.placing import UNREACHABLE_SECONDS_MAX
 
 FULL, DARK, SOUND = _SELLERS = "full", "dark", "sound"
 _NAMES = ANN, *_SELLERS

@@ -30,7 +30,7 @@ from devnet.bench.jobs.night import ANN, BOB, NAMES, Night
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback
 from devnet.bench.jobs.terminal import Session, run_on_terminal
-from econode.environments.conda_solving import name_subdir
+from econode.exec.environments.conda.conda_solving import name_subdir
 from econode.machine.platforms import MACHINE
 from node.problem import Problem
 

@@ -14,8 +14,8 @@ from devnet.bench.ledger.api_home import make_home
 from devnet.bench.report import Recorder, Report
 from devnet.processes import run_homes
 from node.client.client import NodeClient, connect
-from node.features.pooling.overview.routes import SHOW as OVERVIEW
 from node.home.folder import Home
+from node.monitoring.overview.routes import SHOW as OVERVIEW
 from node.problem import Problem
 
 START_S_MAX = 600.0

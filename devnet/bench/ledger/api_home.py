@@ -21,11 +21,11 @@ from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import PrivateKey
 from identity.schema import encode
-from node.audit.verify import make_chain
 from node.home.folder import Home
+from node.ledger.audit.verify import make_chain
 from node.ledger.ledger import Ledger
 from node.ledger.rows import ExecutedBatch, make_genesis_batch
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
     AnyBody,
@@ -35,6 +35,8 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
+from protocols.ledger.proofs.state_tree import digest_state
+from protocols.ledger.requests import parse_request
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,
@@ -42,8 +44,6 @@ from protocols.messages import (
     Commit,
     compute_batch_digest,
 )
-from protocols.requests import parse_request
-from protocols.state_tree import digest_state
 from protocols.step import Snapshot
 
 MEMBERS = 4

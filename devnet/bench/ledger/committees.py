@@ -20,7 +20,7 @@ from devnet.bench.work import others
 from devnet.founding import write_home
 from devnet.processes import run_homes
 from devnet.sim.growth import MEMBERS, Costs, World
-from econode.jobs.scheduler import AHEAD
+from econode.tasks.scheduler import AHEAD
 from identity.keys import PrivateKey
 from node.client.client import NodeClient
 from node.home.folder import Home

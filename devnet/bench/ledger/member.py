@@ -32,17 +32,17 @@ from devnet.bench.ledger.member_protocol import (
 )
 from identity.keys import PrivateKey, compute_peer_id
 from identity.schema import U63_MAX
-from node.consensus.account import Account
-from node.consensus.payer import Payer
 from node.home.config import Config
 from node.home.config import Network as NetworkSection
 from node.home.folder import Home
 from node.machine.memory import read_rss_bytes
 from node.node import Node, open_node
-from protocols.economy.operations.operation import AnyBody, Transfer
-from protocols.economy.operations.payments import PayAll, Payment
+from node.pbft.account import Account
+from node.pbft.payer import Payer
+from protocols.ledger.operations.operation import AnyBody, Transfer
+from protocols.ledger.operations.payments import PayAll, Payment
+from protocols.pbft.submitter import Submitter
 from protocols.step import Certified, Executed, Transferred
-from protocols.submitter import Submitter
 
 ACCOUNT_OUTSTANDING_MAX = 32
 """The most pending operations of one account.

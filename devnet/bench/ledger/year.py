@@ -26,8 +26,8 @@ from devnet.soak.town import Node, make_process, wait_ready
 from econode.machine.syncing import write_atomic
 from node import file_stats
 from node.client.client import NodeClient, connect
-from node.commands.governance.genesis import FREE_DEFAULT
 from node.machine.clock import CLOCK_FILE_VARIABLE
+from node.membership.commands.genesis import FREE_DEFAULT
 from node.problem import Problem
 from node.schemas.service import Stake, TaskRequest
 

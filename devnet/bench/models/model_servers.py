@@ -19,8 +19,8 @@ from devnet.bench.jobs.lab import POLL_S, START_S_MAX, Lab
 from devnet.manifest import choose_ports
 from devnet.processes import NodeProcess, stop_all
 from node.commands.common import open_client
-from node.features.models.models.discovery import KEY_VARIABLE
 from node.machine.installation import make_command
+from node.models.discovery import KEY_VARIABLE
 from node.problem import Problem
 
 MODEL = "small"

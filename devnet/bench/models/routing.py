@@ -22,7 +22,7 @@ from devnet.bench.models.calls import time_first_token
 from devnet.bench.models.model_servers import MODEL, Endpoint
 from devnet.bench.report import Recorder, Report
 from econode.node import Node
-from node.features.models.models.discovery import KEY_VARIABLE
+from node.models.discovery import KEY_VARIABLE
 
 
 class _Server(NamedTuple):

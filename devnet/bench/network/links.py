@@ -11,7 +11,7 @@ import time
 
 import trio
 
-from node.links.transport import PeerAddress, Transport
+from node.network.links.transport import PeerAddress, Transport
 
 FRAME_BYTES = 200
 WARM_UP_FRAMES = 200

@@ -22,7 +22,7 @@ import trio
 from devnet.bench.overload.misdeeds import MISDEEDS, Do, Misdeed, Peer, list_deeds, read_target
 from identity.keys import PrivateKey
 from node.home.folder import Home
-from node.links.host import Host
+from node.network.links.host import Host
 
 RECONNECT_SECONDS = 1.0
 DEED_SECONDS_MAX = 5.0

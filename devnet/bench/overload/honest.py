@@ -13,7 +13,7 @@ from identity import schema
 from identity.keys import PrivateKey
 from node.client.client import connect
 from node.home.folder import Home
-from node.links.transport import PeerAddress, Transport
+from node.network.links.transport import PeerAddress, Transport
 from node.problem import Problem
 from protocols.messages import Status
 

@@ -17,7 +17,7 @@ from typing import Any
 import cbor2
 import trio
 
-import node.links  # noqa: F401  (lets libp2p load without coincurve)
+import node.network.links  # noqa: F401  (lets libp2p load without coincurve)
 
 # isort: split
 from libp2p.pubsub.pb import rpc_pb2
@@ -27,16 +27,16 @@ from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, parse_peer_id
 from node.home.folder import Home
-from node.links.host import Host, make_peer_id
-from protocols.blob_messages import CHUNK_BYTES, BlobWant
-from protocols.economy.operations.operation import (
+from node.network.links.host import Host, make_peer_id
+from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
     Operation,
     Transfer,
 )
-from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 from protocols.messages import BATCH_OPERATIONS_MAX, FRAME_BYTES_MAX, FetchBatches, Submit, Votes
+from protocols.network.blob_messages import CHUNK_BYTES, BlobWant
 
 LOOPBACK = "127.0.0.1"
 MESHSUB = "/meshsub/1.1.0"

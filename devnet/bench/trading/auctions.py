@@ -25,7 +25,7 @@ from devnet.processes import run_homes
 from econode.machine.process_stat import TICKS_PER_S, read_stat
 from identity.keys import PrivateKey
 from node.client.client import NodeClient, connect
-from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
+from node.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.home.folder import Home
 from node.problem import Problem
 from protocols.genesis import Parameters

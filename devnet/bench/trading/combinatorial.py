@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from devnet.bench.cats.families import generate
 from devnet.bench.report import Recorder, Report
-from node.features.extras.auctions import cp_sat
+from node.extras.auctions import cp_sat
 from protocols.auction.assignment import LotPrices, assign
 from protocols.auction.combinatorial import greedy
 from protocols.auction.combinatorial.bids import Direction

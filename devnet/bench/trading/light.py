@@ -23,8 +23,8 @@ from identity.keys import compute_peer_id
 from node.home.folder import Home
 from node.machine import open_files
 from node.problem import Problem
-from protocols.economy.roll import PERIOD_MS
-from protocols.economy.tasks.room import BIDDERS_DRAWN
+from protocols.ledger.roll import PERIOD_MS
+from protocols.ledger.task_rules.room import BIDDERS_DRAWN
 
 TASKS_AT_ONCE = 4
 _CREDITS = 5_000

@@ -10,19 +10,19 @@ import trio
 
 from crdt.facts import OfferedCapability
 from identity.keys import PrivateKey, parse_peer_id
-from node.audit.verify import make_chain
-from node.links.transport import PeerAddress, Transport
+from node.ledger.audit.verify import make_chain
 from node.machine.clock import read_timer_ms
+from node.network.links.transport import PeerAddress, Transport
 from protocols.agents.plan import Output, Planner, plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost
-from protocols.briefs.excerpt import Excerpt
-from protocols.briefs.follower import Follower
-from protocols.briefs.messages import ToLight
-from protocols.economy.operations.operation import AnyBody, Bond
 from protocols.genesis import Genesis
+from protocols.ledger.briefs.excerpt import Excerpt
+from protocols.ledger.briefs.follower import Follower
+from protocols.ledger.briefs.messages import ToLight
+from protocols.ledger.operations.operation import AnyBody, Bond
 from protocols.pbft.pool import Request
+from protocols.pbft.submitter import Submitter, pack_submits
 from protocols.router import decode_frame, encode_frame
-from protocols.submitter import Submitter, pack_submits
 
 _TICK_SECONDS = 0.5
 

@@ -23,17 +23,17 @@ from identity import cbor, schema
 from protocols.auction.commit_reveal import (
     compute_auction_commitment,
 )
-from protocols.economy.operations.auctions import CommitAuctionBid, OpenAuction, RevealAuctionBid
-from protocols.economy.operations.operation import (
+from protocols.genesis import Parameters
+from protocols.ledger.operations.auctions import CommitAuctionBid, OpenAuction, RevealAuctionBid
+from protocols.ledger.operations.operation import (
     AnyBody,
     Offer,
     OpenTasks,
     Operation,
     TaskSpec,
 )
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState, OrderedOperation
-from protocols.genesis import Parameters
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState, OrderedOperation
 
 MEMBERS = 4
 CAPABILITY = OfferedCapability(hashlib.sha256(b"bench market").digest(), "work", "1")

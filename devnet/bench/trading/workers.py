@@ -13,11 +13,11 @@ from crdt import log
 from crdt.facts import Fact, encode_fact
 from devnet.bench.report import Recorder, Report
 from devnet.sim.market.crowd import CAPABILITY, MEMBERS, Crowd
-from protocols.briefs.briefer import Briefer
-from protocols.briefs.messages import WantBriefs
-from protocols.economy.operations.operation import Offer
+from protocols.ledger.briefs.briefer import Briefer
+from protocols.ledger.briefs.messages import WantBriefs
+from protocols.ledger.operations.operation import Offer
+from protocols.ledger.proofs.state_tree import digest_state
 from protocols.router import encode_frame
-from protocols.state_tree import digest_state
 
 _TASKS_AT_ONCE = 32
 

@@ -7,10 +7,10 @@ has a name, a description, and edits: (function, old source text, new source tex
 
 from devnet.sim.defects.patch import make
 
-_REPLICA = "protocols.actors.replica:Replica."
-_HOLDER = "protocols.actors.holder:Holder."
-_ENOUGH = "protocols.actors.holder:is_enough"
-_MAILROOM = "protocols.actors.mailroom:Mailroom."
+_REPLICA = "protocols.extras.actors.replica:Replica."
+_HOLDER = "protocols.extras.actors.holder:Holder."
+_ENOUGH = "protocols.extras.actors.holder:is_enough"
+_MAILROOM = "protocols.extras.actors.mailroom:Mailroom."
 
 DEFECTS = (
     make(
@@ -46,7 +46,7 @@ DEFECTS = (
     make(
         "half_is_majority",
         "half of the hosts are enough",
-        ("protocols.actors.holder:is_majority", "> len(hosts)", ">= len(hosts)"),
+        ("protocols.extras.actors.holder:is_majority", "> len(hosts)", ">= len(hosts)"),
     ),
     make(
         "applies_any_entry",
@@ -67,7 +67,7 @@ DEFECTS = (
         "reads_alone",
         "a holder answers a read without asking whether it still is the holder",
         (
-            "protocols.actors.group:Group._on_call",
+            "protocols.extras.actors.group:Group._on_call",
             'confirm(peer, call, "done", mailroom.read',
             'answer(peer, call, "done", mailroom.read',
         ),

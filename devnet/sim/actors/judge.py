@@ -11,9 +11,9 @@ import json
 from collections import Counter
 
 from devnet.sim.actors.store import MemoryStore
-from protocols.actors.deployment import ActorAddress
-from protocols.actors.messages import GroupEntry, GroupRow
-from protocols.actors.records import Effect, Letter, Run, Timer
+from protocols.extras.actors.deployment import ActorAddress
+from protocols.extras.actors.messages import GroupEntry, GroupRow
+from protocols.extras.actors.records import Effect, Letter, Run, Timer
 
 KEYS = ("a", "b", "sink")
 METHODS = ("note", "note", "forward", "delay", "large")

@@ -11,11 +11,11 @@ from typing import TYPE_CHECKING
 
 from devnet.sim.actors.judge import run_program
 from devnet.sim.actors.store import MemoryStore
-from protocols.actors.deployment import Deployment
-from protocols.actors.group import Group
-from protocols.actors.host import TIMER_MS, Host
-from protocols.actors.messages import AnyPart
-from protocols.actors.step import Setting
+from protocols.extras.actors.deployment import Deployment
+from protocols.extras.actors.group import Group
+from protocols.extras.actors.host import TIMER_MS, Host
+from protocols.extras.actors.messages import AnyPart
+from protocols.extras.actors.step import Setting
 
 if TYPE_CHECKING:
     from devnet.sim.actors.world import World

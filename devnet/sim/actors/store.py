@@ -8,12 +8,12 @@ from collections import defaultdict
 from collections.abc import Iterable
 from copy import copy
 
-from protocols.actors.messages import GroupHead, GroupRow
-from protocols.actors.step import Standing
+from protocols.extras.actors.messages import GroupHead, GroupRow
+from protocols.extras.actors.step import Standing
 
 
 class MemoryStore:
-    """Implements `protocols.actors.step.Store` with dicts, and a copy of them as last synced."""
+    """Implements `protocols.extras.actors.step.Store` with dicts, and a copy of them as last synced."""
 
     def __init__(self) -> None:
         self.standings: dict[bytes, Standing] = {}

@@ -19,9 +19,9 @@ from msgspec.structs import replace
 from devnet.sim.actors.judge import KEYS, METHODS, Judge
 from devnet.sim.actors.machine import Machine
 from devnet.sim.actors.store import MemoryStore
-from protocols.actors.deployment import Deployment
-from protocols.actors.holder import is_majority
-from protocols.actors.messages import ActorAnswer, ActorCall, AnyPart, GroupPropose, Verb
+from protocols.extras.actors.deployment import Deployment
+from protocols.extras.actors.holder import is_majority
+from protocols.extras.actors.messages import ActorAnswer, ActorCall, AnyPart, GroupPropose, Verb
 
 OWNER = bytes(32)
 FAULTS_MS = 16_000

@@ -51,7 +51,7 @@ DEFECTS = (
     make(
         "offenders_stay",
         "whoever is slashed stays a member",
-        ("protocols.economy.members.membership:_expel", "if books.is_banned(key)", "if False"),
+        ("protocols.ledger.members.membership:_expel", "if books.is_banned(key)", "if False"),
         shows=changes_members,
     ),
 )

@@ -10,7 +10,7 @@ from devnet.sim.defects.relevance import both, lies, lies_alike, pipelines, star
 
 _CORE = "protocols.pbft.core:Core"
 _TALLY = "protocols.pbft.quorum:Tally"
-_QUORUM = "protocols.committee:compute_quorum"
+_QUORUM = "protocols.pbft.committee:compute_quorum"
 _CLOCK = "protocols.pbft.clock:ClockReadings"
 
 
@@ -119,7 +119,7 @@ DEFECTS = (
     make(
         "operations_unverified",
         "a proposed operation's signature is not checked",
-        ("protocols.requests:_load", "core.check(statement)", "pass"),
+        ("protocols.ledger.requests:_load", "core.check(statement)", "pass"),
         shows=both(lies("mutate"), lies_alike),
     ),
     make(
@@ -157,7 +157,7 @@ DEFECTS = (
         "time_goes_back",
         "the agreed time follows each proposal",
         (
-            "protocols.economy.state:EconomyState.execute",
+            "protocols.ledger.state:EconomyState.execute",
             "max(books.time_ms, time_ms)",
             "time_ms",
         ),
@@ -166,7 +166,7 @@ DEFECTS = (
         "executes_twice",
         "a nonce is not used up by its operation",
         (
-            "protocols.economy.members.accounts:take_nonce",
+            "protocols.ledger.members.accounts:take_nonce",
             "operation.nonce != books.nonces.get(signer, 0) + 1",
             "operation.nonce > books.nonces.get(signer, 0) + 1",
         ),

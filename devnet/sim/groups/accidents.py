@@ -10,10 +10,10 @@ from devnet.sim.groups.disks import Publisher
 from devnet.sim.groups.plan import HOUR_MS, HOURS, Machine
 from devnet.sim.groups.work import RUN_MS, Execute, Work
 from devnet.sim.market.parties.party import check_receipt
-from protocols.economy.operations.operation import Transfer
-from protocols.economy.state import EconomyState
 from protocols.genesis import Genesis
-from protocols.successor.founding import check_successor, compare_holdings, make_successor
+from protocols.ledger.operations.operation import Transfer
+from protocols.ledger.state import EconomyState
+from protocols.ledger.successor.founding import check_successor, compare_holdings, make_successor
 
 _CHANCE_PER_HOUR = 1 / 120
 _CHANCE_AT_BEDTIME = 1 / 10

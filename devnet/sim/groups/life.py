@@ -21,22 +21,22 @@ from devnet.sim.groups.referee import Referee, Verdict
 from devnet.sim.market.parties.party import check_receipt
 from identity.keys import compute_peer_id
 from node.home.credits import FOUNDER_BOND, FOUNDER_FREE
-from protocols.agents.attendance import Attendance
-from protocols.agents.seating import Observer, choose_operation, list_ready
-from protocols.economy.books import Books
-from protocols.economy.members.votes import has_quorum
-from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
-from protocols.economy.operations.operation import (
+from protocols.genesis import Allotment, Genesis, Member, derive_network_name
+from protocols.ledger.books import Books
+from protocols.ledger.members.votes import has_quorum
+from protocols.ledger.operations.members import TakePlace, VetoSuccession, VoteMember
+from protocols.ledger.operations.operation import (
     AnyBody,
     JoinCommittee,
     LeaveCommittee,
 )
-from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
-from protocols.economy.outages import find_missed_pulse_ms
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
-from protocols.genesis import Allotment, Genesis, Member, derive_network_name
-from protocols.seats import ShowReadiness
+from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
+from protocols.ledger.outages import find_missed_pulse_ms
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
+from protocols.membership.attendance import Attendance
+from protocols.membership.seating import Observer, choose_operation, list_ready
+from protocols.membership.seats import ShowReadiness
 
 CREDITS = 26_000
 ROUNDS_MAX = 6

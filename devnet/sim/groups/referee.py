@@ -16,8 +16,8 @@ from crdt.facts.members import SuccessionBegan, SuccessionCancelled
 from crdt.facts.seats import SeatConsented, SeatsVoted
 from devnet.sim.groups.accidents import Accidents
 from devnet.sim.groups.plan import HOURS, Machine
-from protocols.committee import Committee, compute_quorum
-from protocols.economy.books import Books
+from protocols.ledger.books import Books
+from protocols.pbft.committee import Committee, compute_quorum
 
 _VETO_HOURS = 7 * 24
 

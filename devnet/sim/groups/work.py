@@ -8,13 +8,13 @@ from crdt.facts import Fact, Settled, TaskTerms
 from devnet.sim.bare import SALT, answer_duties
 from devnet.sim.market.parties.party import CAPABILITIES
 from identity import cbor
-from protocols.economy.members import clocks
-from protocols.economy.operations import operation as op
-from protocols.economy.operations.members import ReportClock
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.economy.operations.tasks import AcceptWork, Beat, Heartbeat
-from protocols.economy.state import EconomyState
 from protocols.genesis import PPM
+from protocols.ledger.members import clocks
+from protocols.ledger.operations import operation as op
+from protocols.ledger.operations.members import ReportClock
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.ledger.operations.tasks import AcceptWork, Beat, Heartbeat
+from protocols.ledger.state import EconomyState
 
 Execute = Callable[[int, Sequence[tuple[bytes, op.AnyBody]]], Sequence[Fact]]
 """Orders these signers' operations at a time."""

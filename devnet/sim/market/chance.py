@@ -9,10 +9,10 @@ import contextlib
 from collections.abc import Iterator
 
 from protocols.auction.commit_reveal import compute_draw
-from protocols.economy.auction_model import compute_auction_id
-from protocols.economy.auctions import phases as auctions
-from protocols.economy.model import Task, compute_task_id
-from protocols.economy.tasks import bidding, room
+from protocols.ledger.auction_model import compute_auction_id
+from protocols.ledger.auctions import phases as auctions
+from protocols.ledger.model import Task, compute_task_id
+from protocols.ledger.task_rules import bidding, room
 
 
 class SteadyIds:

@@ -17,7 +17,8 @@ from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
 from devnet.sim.market.parties.plan import make_key
 from identity import cbor
 from identity.keys import compute_peer_id
-from protocols.economy.operations.operation import (
+from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.operations.operation import (
     ITEMS_MAX,
     AnyBody,
     Bond,
@@ -26,11 +27,10 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.outages import find_missed_pulse_ms
-from protocols.economy.roll import PERIOD_MS
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState
-from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.outages import find_missed_pulse_ms
+from protocols.ledger.roll import PERIOD_MS
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState
 
 BUDGET = 1_000
 CAPABILITY = CAPABILITIES["exact"]

@@ -17,11 +17,11 @@ from crdt.facts.amendments import AllowanceTerms
 from crdt.facts.polls import PollEnded, PollTerms
 from devnet.sim.market.crowd import Crowd
 from identity.keys import PrivateKey
-from protocols.agents import ballots
-from protocols.economy.operations.amendments import SetAllowance
-from protocols.economy.operations.operation import AnyBody, JoinCommittee, Transfer
-from protocols.economy.operations.polls import NAMED_MAX, Ballot, CarryBallots, NameVoters, OpenPoll
-from protocols.economy.polls.model import sign_ballot
+from protocols.extras import ballots
+from protocols.ledger.operations.amendments import SetAllowance
+from protocols.ledger.operations.operation import AnyBody, JoinCommittee, Transfer
+from protocols.ledger.operations.polls import NAMED_MAX, Ballot, CarryBallots, NameVoters, OpenPoll
+from protocols.ledger.polls.model import sign_ballot
 
 CHEATS = ("silent", "omits", "alters", "replays")
 """The ways in which a third of the representatives cheat in their turns."""

@@ -15,9 +15,9 @@ from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import list_in_processes
 
-CONTRACTS = "protocols.economy.tasks.bidding"
-VERIFICATION = "protocols.economy.tasks.verification"
-SETTLEMENT = "protocols.economy.tasks.settlement"
+CONTRACTS = "protocols.ledger.task_rules.bidding"
+VERIFICATION = "protocols.ledger.task_rules.verification"
+SETTLEMENT = "protocols.ledger.task_rules.settlement"
 
 READERS: tuple[Defect, ...] = (
     make(
@@ -34,7 +34,7 @@ READERS: tuple[Defect, ...] = (
         "readers take no posted price that has grown beyond 64 bits",
         ("crdt.facts:decode_fact", "and _POSTED in data", "and False"),
         (
-            "protocols.economy.tasks.prices:_post",
+            "protocols.ledger.task_rules.prices:_post",
             "price=market.price,",
             "price=market.price << 63,",
         ),
@@ -64,12 +64,12 @@ LASTING: tuple[Defect, ...] = (
     make(
         "fees_never_return",
         "fees stay in the treasury, until nobody can pay one",
-        ("protocols.economy.members.fees:share", "or not fee", "or fee"),
+        ("protocols.ledger.members.fees:share", "or not fee", "or fee"),
     ),
     make(
         "price_without_bound",
         "a posted price rises as long as agents are busy, whatever anybody offers",
-        ("protocols.economy.tasks.prices:bound_price", "if price <= budget_max", "if price"),
+        ("protocols.ledger.task_rules.prices:bound_price", "if price <= budget_max", "if price"),
     ),
 )
 """Bugs that would make a network unusable after enough time."""
@@ -91,11 +91,11 @@ DEFECTS: tuple[Defect, ...] = (
             "if signer not in task.bids:",
         ),
         (
-            "protocols.economy.duties:make_duty",
+            "protocols.ledger.duties:make_duty",
             'if kind == "reveal_bid":',
             'if kind == "bid" and me in task.bids or kind == "reveal_bid":',
         ),
-        ("protocols.economy.tasks.bidding:commit_bid", "books.hear(task, signer)", "pass"),
+        ("protocols.ledger.task_rules.bidding:commit_bid", "books.hear(task, signer)", "pass"),
     ),
     make(
         "deposit_returned_twice",
@@ -123,8 +123,8 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "requester_bids",
         "a requester's own key may bid",
-        ("protocols.economy.books:Books.select_eligible", "and key != requester", ""),
-        ("protocols.economy.tasks.room:_list_barred", "{task.requester, *", "{*"),
+        ("protocols.ledger.books:Books.select_eligible", "and key != requester", ""),
+        ("protocols.ledger.task_rules.room:_list_barred", "{task.requester, *", "{*"),
     ),
     make(
         "price_off_by_one",
@@ -162,7 +162,7 @@ DEFECTS: tuple[Defect, ...] = (
             "return True\n    if len(inventories) < quorum:",
         ),
         (
-            "protocols.economy.lifecycle:pass_time",
+            "protocols.ledger.lifecycle:pass_time",
             "books.set_overdue(task)",
             "_close(books, task)",
         ),
@@ -217,7 +217,7 @@ DEFECTS: tuple[Defect, ...] = (
         "votes_without_key",
         "sealed votes do not name their agent, so they can be copied",
         (
-            "protocols.votes.sealing:compute_vote_commitment",
+            "protocols.tasks.votes.sealing:compute_vote_commitment",
             '["econode/vote", *place, answers, salt]',
             '["econode/vote", *place[:4], answers, salt]',
         ),
@@ -225,13 +225,13 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "lazy_votes_are_paid",
         "agreement by chance is paid, too",
-        ("protocols.votes.fold:_compare", "if asked < CHANCE_SINCE:", "if asked:"),
+        ("protocols.tasks.votes.fold:_compare", "if asked < CHANCE_SINCE:", "if asked:"),
     ),
     make(
         "unearned_votes_pay_back",
         "what agents do not earn by their votes goes back to the requester",
         (
-            "protocols.economy.tasks.votes:_count",
+            "protocols.ledger.task_rules.votes:_count",
             '(task.requester, "escrow", COMMON, "burned", price',
             '(task.requester, "escrow", task.requester, "free", price',
         ),
@@ -268,7 +268,7 @@ DEFECTS: tuple[Defect, ...] = (
         "mean_instead_of_median",
         "one judge moves the grade by itself",
         (
-            "protocols.economy.tasks.panel:evaluate",
+            "protocols.ledger.task_rules.panel:evaluate",
             "median = sorted(scores.values())[(len(scores) - 1) // 2]",
             "median = sum(scores.values()) // len(scores)",
         ),
@@ -277,7 +277,7 @@ DEFECTS: tuple[Defect, ...] = (
         "far_judges_are_paid",
         "a judge is paid whatever it says",
         (
-            "protocols.economy.tasks.panel:evaluate",
+            "protocols.ledger.task_rules.panel:evaluate",
             "if abs(score - median) <= rules.score_tolerance",
             "if score is not None",
         ),
@@ -295,7 +295,7 @@ DEFECTS: tuple[Defect, ...] = (
         "fee_not_taken",
         "a refused operation costs nothing",
         (
-            "protocols.economy.state:EconomyState._execute",
+            "protocols.ledger.state:EconomyState._execute",
             'self._reject(ordered, refused.reason, "")',
             "self.books._fee = None",
         ),
@@ -331,7 +331,7 @@ DEFECTS: tuple[Defect, ...] = (
         "dutch_ends_at_once",
         "the first acceptance that the primary orders ends a dutch auction",
         (
-            "protocols.economy.auctions.bids:accept_price",
+            "protocols.ledger.auctions.bids:accept_price",
             "if books.rules.earliest_dutch:",
             "if False:",
         ),
@@ -363,7 +363,7 @@ DEFECTS: tuple[Defect, ...] = (
         "award_paid_one_more",
         "a winner pays, or is paid, one more than its award says",
         (
-            "protocols.economy.auctions.results:_pay_award",
+            "protocols.ledger.auctions.results:_pay_award",
             "winner, price, opener = award.winner, award.price, auction.opener",
             "winner, price, opener = award.winner, award.price + 1, auction.opener",
         ),
@@ -372,7 +372,7 @@ DEFECTS: tuple[Defect, ...] = (
         "seller_deposit_kept",
         "a seller whose award did not come about does not have its deposit back",
         (
-            "protocols.economy.auctions.results:_return_rest",
+            "protocols.ledger.auctions.results:_return_rest",
             '(opener, "locked", opener, "free", auction.deposit),',
             '(opener, "locked", COMMON, "burned", auction.deposit),',
         ),
@@ -381,7 +381,7 @@ DEFECTS: tuple[Defect, ...] = (
         "withheld_price_comes_back",
         "what a payer withholds of a delivery comes back to it",
         (
-            "protocols.economy.auctions.deliveries:_end_agreement",
+            "protocols.ledger.auctions.deliveries:_end_agreement",
             '(payer, "escrow", COMMON, "burned", price - paid)',
             '(payer, "escrow", payer, "free", price - paid)',
         ),
@@ -390,7 +390,7 @@ DEFECTS: tuple[Defect, ...] = (
         "undelivered_costs_nothing",
         "a seller that never delivers has its deposit back",
         (
-            "protocols.economy.auctions.deliveries:_end_agreement",
+            "protocols.ledger.auctions.deliveries:_end_agreement",
             '(seller, "locked", payer, "free", agreement.deposit)',
             '(seller, "locked", seller, "free", agreement.deposit)',
         ),
@@ -399,7 +399,7 @@ DEFECTS: tuple[Defect, ...] = (
         "mean_of_reports",
         "the mean of the reports decides a term",
         (
-            "protocols.economy.auctions.variable_reports:_evaluate",
+            "protocols.ledger.auctions.variable_reports:_evaluate",
             "median_ppm, _ = sorted(said)[(len(said) - 1) // 2]",
             "median_ppm = sum(ppm for ppm, _ in said) // len(said)",
         ),
@@ -408,7 +408,7 @@ DEFECTS: tuple[Defect, ...] = (
         "price_of_a_right_is_lost",
         "what a holder pays does not join the pool",
         (
-            "protocols.economy.auctions.variables:note_result",
+            "protocols.ledger.auctions.variables:note_result",
             "pool=variable.pool + price,",
             "pool=variable.pool,",
         ),
@@ -417,7 +417,7 @@ DEFECTS: tuple[Defect, ...] = (
         "unset_term_is_free",
         "a holder that sets nothing has its whole deposit back",
         (
-            "protocols.economy.auctions.variables:settle_term",
+            "protocols.ledger.auctions.variables:settle_term",
             '"unset": terms.unset_slash_ppm',
             '"unset": 0',
         ),
@@ -444,7 +444,7 @@ DEFECTS: tuple[Defect, ...] = (
         "halt_of_exact_alone",
         "agents that are judged, or paid on acceptance, are no room in a market",
         (
-            "protocols.economy.tasks.prices:_count_room",
+            "protocols.ledger.task_rules.prices:_count_room",
             "books.get_sellers().count(capability, PRESENT)",
             "len(books.list_eligible(capability, bytes(32)))",
         ),
@@ -453,7 +453,7 @@ DEFECTS: tuple[Defect, ...] = (
         "halt_too_early",
         "one award off the mean halts a market",
         (
-            "protocols.economy.tasks.prices:_watch",
+            "protocols.ledger.task_rules.prices:_watch",
             "books.time_ms - off_ms >= rules.halt_after_ms and rules.halt_ms",
             "rules.halt_ms",
         ),

@@ -9,7 +9,7 @@ descriptions, `agent` is a seller, `executor` the seller that runs a task, `veri
 
 from devnet.sim.defects.patch import Defect, make
 
-TASKS = "protocols.economy.tasks"
+TASKS = "protocols.ledger.task_rules"
 _ANY_FEE = (
     "protocols.agents.plan:Planner.is_check_paid",
     "ask <= self._stretch(duty, duty.check_fee)",
@@ -21,14 +21,14 @@ WORK: tuple[Defect, ...] = (
         "overbooking",
         "an agent with one worker bids for every task, and wins eight",
         (f"{TASKS}.room:count_room", "min(free, books", "min(64, books"),
-        ("protocols.economy.books:Books._rate", "slots -= self.count", "slots = 64 - self.count"),
+        ("protocols.ledger.books:Books._rate", "slots -= self.count", "slots = 64 - self.count"),
         ("protocols.agents.workload:assess", "if load.held + open_bids < load.workers", "if True"),
     ),
     make(
         "unpaid_check",
         "a verifier does a whole run for a tenth of the budget",
         (
-            "protocols.economy.task_terms:compute_check_fee",
+            "protocols.ledger.task_terms:compute_check_fee",
             "if terms.check_fee is msgspec.UNSET:",
             "if True:",
         ),
@@ -44,7 +44,7 @@ WORK: tuple[Defect, ...] = (
         "checks_take_no_room",
         "the committee counts an agent's awards, but not its checks",
         (
-            "protocols.economy.stages:Stages.count_runs",
+            "protocols.ledger.stages:Stages.count_runs",
             "len(self._runs.get((party, capability), ()))",
             "sum(t.stage == 'lease' and t.capability == capability for t in self.list_todo(party))",
         ),
@@ -52,7 +52,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "claims_ignored",
         "an agent is invited to any number of auctions, whatever room they claim",
-        ("protocols.economy.books:Books._rate", "if claims and (", "if False and ("),
+        ("protocols.ledger.books:Books._rate", "if claims and (", "if False and ("),
     ),
     make(
         "six_bidders",

@@ -12,13 +12,13 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from protocols.economy.operations.auctions import (
+from protocols.ledger.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     CommitBids,
     CommitWork,
     Inventory,

@@ -20,17 +20,17 @@ from devnet.sim.market.referee.fold import Breach
 from devnet.sim.market.referee.times import TimeReferee
 from identity import cbor
 from node.home.config import NEW_HOME
-from protocols.agents import meters
 from protocols.agents.plan import Findings, Output, Planner, make_offer
-from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.economy.operations.tasks import AcceptWork
-from protocols.economy.semantics import SUPPORTED
-from protocols.forecast.history import History
 from protocols.genesis import PPM
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.ledger.operations.tasks import AcceptWork
+from protocols.ledger.semantics import SUPPORTED
+from protocols.tasks import meters
+from protocols.tasks.forecast.history import History
+from protocols.tasks.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
 
 DEFAULT_RATE = round(NEW_HOME["agent", "price_per_run_second"] * PPM)
 CREDITS = 100_000

@@ -37,10 +37,10 @@ from devnet.sim.market.purse import compute_earnings, compute_gain, compute_veri
 from devnet.sim.market.report import MarketReport, SeedVerdict, make_report
 from devnet.sim.market.world import MarketWorld
 from devnet.sim.run import list_in_processes
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.tasks.room import BIDDERS_DRAWN
 from protocols.genesis import Parameters
-from protocols.named_rules import get_rules
+from protocols.ledger.named_rules import get_rules
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.task_rules.room import BIDDERS_DRAWN
 
 SPARES = 4
 THINK_MS_MAX = 2_500

@@ -27,11 +27,11 @@ from identity import cbor, schema
 from identity.errors import InvalidSchema
 from protocols.agents.plan import Output
 from protocols.auction.commit_reveal import compute_draw
-from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.economy.operations.receipts import compute_digest_with_files
-from protocols.economy.semantics import check_operation
-from protocols.economy.state import EconomyState, OrderedOperation
-from protocols.named_rules import get_rules
+from protocols.ledger.named_rules import get_rules
+from protocols.ledger.operations.operation import AnyBody, Operation
+from protocols.ledger.operations.receipts import compute_digest_with_files
+from protocols.ledger.semantics import check_operation
+from protocols.ledger.state import EconomyState, OrderedOperation
 from protocols.pbft.view_change import TIMEOUT_MS
 from protocols.step import Executed
 

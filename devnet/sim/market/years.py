@@ -21,10 +21,10 @@ from devnet.sim.market.referee.fold import Breach, LogFold
 from identity import cbor, keys, schema
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, TaskSpec
-from protocols.economy.semantics import SUPPORTED
-from protocols.economy.state import EconomyState, OrderedOperation
 from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.operations.operation import AnyBody, Offer, OpenTasks, TaskSpec
+from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.state import EconomyState, OrderedOperation
 
 DAY_MS = 24 * 3_600_000
 CAPABILITY = OfferedCapability(hashlib.sha256(b"years").digest(), "years", "1")

@@ -6,9 +6,9 @@ from math import inf
 from typing import NamedTuple, cast
 
 from devnet.sim.pool.plan import RATE, Plan, SellerPlan
-from econode.pool.scheduling.actions import SendPack
-from econode.pool.scheduling.events import Failed, Fault, PackEnded, Quote
-from econode.pool.scheduling.model import Item
+from econode.functions.scheduling.actions import SendPack
+from econode.functions.scheduling.events import Failed, Fault, PackEnded, Quote
+from econode.functions.scheduling.model import Item
 from protocols.calls.allowance import Fund, fit_allowance
 from protocols.calls.rates import MICRO, Rates
 

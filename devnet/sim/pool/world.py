@@ -11,9 +11,9 @@ from typing import Any, cast
 
 from devnet.sim.pool.market import Call, Market, Result
 from devnet.sim.pool.plan import RATE, Plan
-from econode.pool.scheduling import actions, events
-from econode.pool.scheduling.events import Cause, Failed, Fault, Verdict
-from econode.pool.scheduling.model import (
+from econode.functions.scheduling import actions, events
+from econode.functions.scheduling.events import Cause, Failed, Fault, Verdict
+from econode.functions.scheduling.model import (
     Check,
     Item,
     Pack,
@@ -23,8 +23,8 @@ from econode.pool.scheduling.model import (
     Variation,
     Workload,
 )
-from econode.pool.scheduling.records import Records
-from econode.pool.scheduling.scheduler import Scheduler
+from econode.functions.scheduling.records import Records
+from econode.functions.scheduling.scheduler import Scheduler
 
 _EVENTS_PER_CALL = 2_000
 _PATIENCE_SECONDS = 3_600.0

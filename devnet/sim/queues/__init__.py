@@ -1,1 +1,1 @@
-"""Simulates sellers' queues with the rules of `protocols.runs`, on a virtual clock."""
+"""Simulates sellers' queues with the rules of `protocols.exec`, on a virtual clock."""

@@ -7,9 +7,9 @@ from dataclasses import dataclass
 from math import inf
 
 from crdt.facts.resources import Amounts
-from econode.formats.commands.queue_messages import NO_BID
-from econode.formats.commands.states import NEXT_STATES, RunState, choose_after_stop
-from protocols.runs.queue import Claim, FairQueue
+from econode.exec.formats.queue_messages import NO_BID
+from econode.exec.formats.states import NEXT_STATES, RunState, choose_after_stop
+from protocols.sharing.queue import Claim, FairQueue
 
 HOUR_S = 3_600.0
 DAY_S = 24 * HOUR_S

@@ -15,12 +15,12 @@ from typing import Literal, NamedTuple
 from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
 from crdt.reputation import PPM
 from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
+from econode.exec.formats.queue_messages import NO_BID, USUAL_BID
 from econode.exec.place import award
 from econode.exec.place.award import Demand, Offer
-from econode.formats.commands.queue_messages import NO_BID, USUAL_BID
-from protocols.runs import bidding
-from protocols.runs.bidding import find_wait_s
-from protocols.runs.queue import Claim
+from protocols.exec import bidding
+from protocols.exec.bidding import find_wait_s
+from protocols.sharing.queue import Claim
 
 MACHINES = ((32, 1.0), (16, 1.5), (16, 0.7), (8, 1.2), (8, 1.0), (4, 0.6))
 """The cores and the speed of each."""

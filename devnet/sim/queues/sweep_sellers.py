@@ -3,8 +3,8 @@
 import random
 from dataclasses import dataclass, field
 
-from econode.formats.commands import messages
-from econode.formats.commands.messages import (
+from econode.exec.formats import messages
+from econode.exec.formats.messages import (
     WITHDRAWN,
     Done,
     Lacking,
@@ -16,7 +16,7 @@ from econode.formats.commands.messages import (
     RunStatus,
     Surveyed,
 )
-from econode.formats.commands.queue_messages import (
+from econode.exec.formats.queue_messages import (
     Add,
     QueueEntry,
     QueueListing,
@@ -26,9 +26,9 @@ from econode.formats.commands.queue_messages import (
     Withdraw,
     Withdrawn,
 )
-from econode.formats.commands.revisions import REVISION
-from econode.formats.commands.states import RunState
-from protocols.runs.pausing import Brake
+from econode.exec.formats.revisions import REVISION
+from econode.exec.formats.states import RunState
+from protocols.exec.pausing import Brake
 
 JOB = bytes(32)
 NEVER = (0.0, 0.0)

@@ -16,15 +16,15 @@ import trio
 from trio.testing import MockClock
 
 from devnet.sim.queues.sweep_sellers import JOB, NEVER, Seller
-from econode.formats.commands import messages
-from econode.formats.commands.queue_messages import Add, Member
-from econode.formats.commands.sweep_rules import deal
+from econode.exec.formats import messages
+from econode.exec.formats.queue_messages import Add, Member
+from econode.exec.formats.sweep_rules import deal
 from econode.schemas.sweeps import SweepInput, SweepPlace, SweepResult, SweepRun, SweepTurn
-from node.features.pooling.exec.buyer import turns
-from node.features.pooling.exec.buyer.shepherd import Shepherd
-from node.features.pooling.runs.store import RunStore
-from protocols.runs.placing import Placement
-from protocols.runs.sweeps import Array, SweepRecord
+from node.exec.buyer import turns
+from node.exec.buyer.shepherd import Shepherd
+from node.exec.queue.store import RunStore
+from protocols.exec.placing import Placement
+from protocols.exec.sweeps import Array, SweepRecord
 
 _HORIZON_S = 50_000.0
 

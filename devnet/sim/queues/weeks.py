@@ -10,8 +10,8 @@ from statistics import mean
 from typing import NamedTuple
 
 from devnet.sim.queues.machine import HOUR_S, WEEK_S, ArrivalQueue, Job, Machine, draw_length
-from econode.formats.commands.states import RunState
-from protocols.runs.queue import FairQueue
+from econode.exec.formats.states import RunState
+from protocols.sharing.queue import FairQueue
 
 CORES = 8
 _BUYERS = (b"ann", b"bob", b"cy")

@@ -17,17 +17,16 @@ from devnet.vectors import cases
 from devnet.vectors.checks import check_cases, check_proofs, check_views
 from devnet.vectors.checks.check_proofs import get_place
 from devnet.vectors.form import InvalidVectors, Layer, Setting
-from econode.formats.commands import messages as commands
+from econode.exec.formats import messages as commands
 from identity import cbor, envelope, keys, schema
 from identity.errors import EconodeError, InvalidBytes, InvalidKey, InvalidSchema, InvalidSignature
-from node.links.framing import FrameSplitter, FrameViolation
-from protocols.addresses import verify_record
+from node.network.links.framing import FrameSplitter, FrameViolation
 from protocols.calls.messages import decode_call_message
 from protocols.calls.tabs import verify_total
-from protocols.economy.operations.operation import RECEIPT_KIND, StorageReceipt
-from protocols.files.messages import decode_file_message
-from protocols.machines.messages import decode_machine_message
-from protocols.machines.records import verify_change
+from protocols.ledger.operations.operation import RECEIPT_KIND, StorageReceipt
+from protocols.ledger.requests import parse_request
+from protocols.membership.machines.messages import decode_machine_message
+from protocols.membership.machines.records import verify_change
 from protocols.memory.entries import verify_entry
 from protocols.memory.messages import decode_space_message
 from protocols.memory.notes import decode_body
@@ -39,8 +38,9 @@ from protocols.messages import (
     NewView,
     ViewChange,
 )
-from protocols.requests import parse_request
+from protocols.network.addresses import verify_record
 from protocols.router import decode_frame
+from protocols.tasks.files.messages import decode_file_message
 
 Check = Callable[[Setting, bytes], object]
 _CONTENTS = {

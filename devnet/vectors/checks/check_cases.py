@@ -27,14 +27,14 @@ from devnet.vectors.form import Setting
 from identity import schema, sealing
 from identity.errors import InvalidBytes, InvalidKey
 from identity.keys import PrivateKey
-from protocols.committee import Committee
-from protocols.economy.chain import Chain
-from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import Genesis, compute_committee_id
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.receipts import check_receipt
+from protocols.ledger.proofs.state_tree import compute_digest, is_chunk
+from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
+from protocols.pbft.committee import Committee
 from protocols.pbft.pool import Request
-from protocols.requests import parse_request
-from protocols.state_tree import compute_digest, is_chunk
 
 
 class WrongResult(InvalidBytes):

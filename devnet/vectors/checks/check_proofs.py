@@ -15,16 +15,16 @@ from devnet.vectors.form import InvalidVectors, Setting
 from identity import schema
 from identity.certificate import Certificate
 from identity.errors import InvalidCertificate
-from node.audit.formed_proofs import verify_members_proof
-from node.audit.imports import load_and_check
-from node.audit.proven import Trust
-from protocols import light, light_state
+from node.ledger.audit.formed_proofs import verify_members_proof
+from node.ledger.audit.imports import load_and_check
+from node.ledger.audit.proven import Trust
 from protocols.auction.result_file import VerifiedResult, verify_result
-from protocols.committee import Committee
-from protocols.economy.semantics import SUPPORTED
-from protocols.evidence import Claim, Evidence
-from protocols.evidence import check as check_claim
-from protocols.light_formed import decode_formed_proof
+from protocols.ledger.evidence import Claim, Evidence
+from protocols.ledger.evidence import check as check_claim
+from protocols.ledger.proofs import light, light_state
+from protocols.ledger.proofs.light_formed import decode_formed_proof
+from protocols.ledger.semantics import SUPPORTED
+from protocols.pbft.committee import Committee
 
 
 def get_place(setting: Setting) -> Committee:

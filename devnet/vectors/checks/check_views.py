@@ -12,8 +12,8 @@ from devnet.vectors.form import Setting
 from identity import envelope, schema
 from identity.errors import InvalidSchema
 from identity.keys import PrivateKey
-from protocols.economy.chain import Chain
-from protocols.economy.operations.receipts import check_receipt
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.receipts import check_receipt
 from protocols.messages import (
     VIEW_CHANGE_BYTES_MAX,
     VIEW_CHANGE_KIND,

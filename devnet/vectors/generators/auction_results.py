@@ -27,8 +27,8 @@ from devnet.vectors.scenarios.sales import CAP, SALES
 from devnet.vectors.scenarios.stories import STORIES
 from devnet.vectors.scenarios.village import Village
 from identity import cbor, schema
-from protocols import light
 from protocols.auction.result_file import ResultFile, encode_result
+from protocols.ledger.proofs import light
 
 Result = AuctionEnded | Awarded
 FOLLOWING_MS = 1_000

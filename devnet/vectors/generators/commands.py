@@ -14,11 +14,11 @@ from devnet.vectors.fixtures.kinds import describe
 from devnet.vectors.fixtures.places import CLIENT, digest
 from devnet.vectors.form import Layer, Setting, VectorFile
 from devnet.vectors.generators.draft import Draft, make_file
-from econode.formats.commands import queue_messages as runs
-from econode.formats.commands import steps, streams
-from econode.formats.commands import system_messages as systems
-from econode.formats.commands.manifest import make_key
-from econode.formats.commands.messages import (
+from econode.exec.formats import queue_messages as runs
+from econode.exec.formats import steps, streams
+from econode.exec.formats import system_messages as systems
+from econode.exec.formats.manifest import make_key
+from econode.exec.formats.messages import (
     MESSAGE_BYTES_MAX,
     Order,
     Outcome,
@@ -26,8 +26,8 @@ from econode.formats.commands.messages import (
     RunStatus,
     Surveyed,
 )
-from econode.formats.commands.queue_messages import BID_MAX, NO_BID
-from econode.formats.commands.states import RunState
+from econode.exec.formats.queue_messages import BID_MAX, NO_BID
+from econode.exec.formats.states import RunState
 
 _JOB = digest("job")
 _RUN = digest("run")[:16]

@@ -30,7 +30,7 @@ from devnet.vectors.form import VectorFile
 from devnet.vectors.generators.draft import Draft, make_file
 from devnet.vectors.generators.proofs import KNOWN, QUORUM, certify
 from identity import cbor, schema
-from protocols import light
+from protocols.ledger.proofs import light
 
 
 def make_files() -> Iterator[VectorFile]:

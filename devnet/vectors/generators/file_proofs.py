@@ -24,10 +24,10 @@ from devnet.vectors.scenarios.formed import Formation
 from devnet.vectors.scenarios.stories import commit_reveal
 from devnet.vectors.scenarios.village import Village
 from identity import schema, sealing
-from protocols import archive, light
-from protocols.economy.semantics import SUPPORTED
-from protocols.light_formed import FormedProof, encode_formed_proof
-from protocols.light_state import StateBundle, encode_state
+from protocols.ledger.proofs import archive, light
+from protocols.ledger.proofs.light_formed import FormedProof, encode_formed_proof
+from protocols.ledger.proofs.light_state import StateBundle, encode_state
+from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import (
     CHECKPOINT_KIND,
     COMMIT_KIND,

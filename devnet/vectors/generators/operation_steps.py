@@ -22,7 +22,7 @@ from devnet.vectors.scenarios.village import Village, list_tags
 from devnet.vectors.traces.economy_traces import ALL_STORIES
 from identity import envelope, schema
 from identity.keys import PrivateKey
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
     AnyBody,
@@ -30,9 +30,9 @@ from protocols.economy.operations.operation import (
     Transfer,
     decode_operation,
 )
-from protocols.economy.semantics import SUPPORTED
+from protocols.ledger.requests import STATEMENT_BYTES_MAX
+from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import compute_batch_digest
-from protocols.requests import STATEMENT_BYTES_MAX
 
 TIME = "time"
 """The name that is used as the operation type of an empty batch, in which only time passes."""

@@ -21,14 +21,14 @@ from devnet.vectors.form import CELL_TESTS_MAX, Layer, Setting, VectorFile
 from devnet.vectors.generators.draft import Draft, make_file, plain
 from devnet.vectors.generators.statements import PAYLOAD_FAULTS
 from identity import cbor, keys
-from node.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
+from node.network.links.framing import FRAME_BYTES_MAX as LENGTH_MAX
 from protocols.calls import messages as calls
-from protocols.files.messages import MESSAGE_BYTES_MAX, FileMessage
-from protocols.files.tree import FILE_BYTES_MAX
-from protocols.machines import messages as machines
+from protocols.membership.machines import messages as machines
 from protocols.memory import messages as spaces
 from protocols.messages import FRAME_BYTES_MAX
 from protocols.router import AnyHop
+from protocols.tasks.files.messages import MESSAGE_BYTES_MAX, FileMessage
+from protocols.tasks.files.tree import FILE_BYTES_MAX
 
 CBOR_BYTES_MAX = 4_096
 UNION_TESTS_MAX = 1

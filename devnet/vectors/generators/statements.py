@@ -22,7 +22,7 @@ from devnet.vectors.fixtures.spelling import misspell
 from devnet.vectors.form import CELL_TESTS_MAX, Layer, VectorFile
 from devnet.vectors.generators.draft import Draft, make_file
 from identity import cbor
-from protocols.economy.operations.operation import Transfer
+from protocols.ledger.operations.operation import Transfer
 from protocols.messages import (
     Prepare,
     PrePrepare,

@@ -17,8 +17,8 @@ from devnet.vectors.scenarios.sales import SALE_STORIES
 from devnet.vectors.scenarios.stories import STORIES
 from devnet.vectors.scenarios.village import list_tags
 from identity import envelope, schema
-from protocols.economy.operations.operation import Inventory, decode_operation
-from protocols.requests import STATEMENT_BYTES_MAX
+from protocols.ledger.operations.operation import Inventory, decode_operation
+from protocols.ledger.requests import STATEMENT_BYTES_MAX
 
 KINDS = {
     "settlement": (

@@ -31,7 +31,6 @@ from devnet.vectors.generators.proofs import KNOWN, QUORUM, certify
 from devnet.vectors.traces.consensus_traces import GENESIS, PLACE
 from identity import schema
 from identity.keys import PrivateKey
-from protocols.committee import Committee
 from protocols.messages import (
     CHECKPOINT_KIND,
     NEW_VIEW_KIND,
@@ -47,6 +46,7 @@ from protocols.messages import (
     PrePrepare,
     ViewChange,
 )
+from protocols.pbft.committee import Committee
 from protocols.pbft.new_view import NULL_DIGEST
 from protocols.pbft.trail import WINDOW_CHECKPOINTS
 

@@ -12,9 +12,9 @@ from crdt.facts import OfferedQuote
 from crdt.facts.tasks import Meter
 from devnet.vectors.scenarios.stories import RIGHT
 from devnet.vectors.scenarios.village import CAPABILITY, OFFERED, SECOND_PRICE, Village
-from protocols.economy.operations.members import ReportClock
-from protocols.economy.operations.operation import Bond, CommitWork, Offer, Unbond, WorkCommitment
-from protocols.economy.operations.tabs import FundTab
+from protocols.ledger.operations.members import ReportClock
+from protocols.ledger.operations.operation import Bond, CommitWork, Offer, Unbond, WorkCommitment
+from protocols.ledger.operations.tabs import FundTab
 
 _YEAR_MS = 365 * 86_400_000
 

@@ -16,15 +16,15 @@ from crdt.facts.polls import PollTerms
 from devnet.vectors.scenarios.stories import RIGHT
 from devnet.vectors.scenarios.successors import successor
 from devnet.vectors.scenarios.village import Village
-from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
-from protocols.economy.operations.polls import (
+from protocols.ledger.operations.amendments import ConsentAmendment, SetAllowance
+from protocols.ledger.operations.polls import (
     CarryBallots,
     NameDelegate,
     NameVoters,
     OpenPoll,
     WithdrawPoll,
 )
-from protocols.economy.polls.model import sign_ballot
+from protocols.ledger.polls.model import sign_ballot
 
 _DAY_MS = 86_400_000
 

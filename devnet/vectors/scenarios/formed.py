@@ -4,10 +4,10 @@ from functools import partial
 
 from crdt.facts import CommitteeFormed, Exported
 from devnet.vectors.scenarios.village import Village
-from protocols.economy.chain import Chain
-from protocols.economy.members.committees import derive_founding
-from protocols.economy.operations.operation import ConsentCommittee, Export, FormCommittee
-from protocols.economy.operations.receipts import check_receipt
+from protocols.ledger.chain import Chain
+from protocols.ledger.members.committees import derive_founding
+from protocols.ledger.operations.operation import ConsentCommittee, Export, FormCommittee
+from protocols.ledger.operations.receipts import check_receipt
 
 _HOUR_MS = 3_600_000
 

@@ -22,13 +22,13 @@ from crdt.facts.tasks import Meter
 from devnet.vectors.scenarios.stories import RIGHT, WRONG
 from devnet.vectors.scenarios.village import CAPABILITY, OFFERED, SECOND_PRICE, SERVICE, Village
 from identity.sealing import BOX_BYTES
-from protocols.agents.keys import list_wanted_keys
 from protocols.calls.tabs import PURPOSE, Terms, read_cover
-from protocols.economy.operations.cells import Prepay
-from protocols.economy.operations.operation import CommitWork, Offer, Transfer, WorkCommitment
-from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
-from protocols.economy.operations.tasks import AcceptWork, GiveKeys, TaskKey
-from protocols.economy.tabs.rules import TERM_MS
+from protocols.ledger.operations.cells import Prepay
+from protocols.ledger.operations.operation import CommitWork, Offer, Transfer, WorkCommitment
+from protocols.ledger.operations.tabs import ClaimTab, CloseTab, FundTab
+from protocols.ledger.operations.tasks import AcceptWork, GiveKeys, TaskKey
+from protocols.ledger.tabs.rules import TERM_MS
+from protocols.tasks.keys import list_wanted_keys
 
 _DAY_MS = 86_400_000
 

@@ -28,16 +28,16 @@ from devnet.vectors.scenarios.stories import RIGHT
 from devnet.vectors.scenarios.village import JUDGED, RUNNING, VOTED, Village
 from identity import schema
 from protocols.auction.commit_reveal import compute_auction_commitment, compute_report_commitment
-from protocols.economy.market_model import compute_right_id
-from protocols.economy.members.fees import SHARED_MIN
-from protocols.economy.operations.auctions import (
+from protocols.ledger.market_model import compute_right_id
+from protocols.ledger.members.fees import SHARED_MIN
+from protocols.ledger.operations.auctions import (
     CancelAuction,
     CommitAuctionBid,
     OpenAuction,
     RevealAuctionBid,
 )
-from protocols.economy.operations.borders import ReopenBorder
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.borders import ReopenBorder
+from protocols.ledger.operations.operation import (
     Accuse,
     AccuseCommittee,
     Crossing,
@@ -49,18 +49,18 @@ from protocols.economy.operations.operation import (
     OpenTasks,
     TaskSpec,
 )
-from protocols.economy.operations.payments import PayAll, Payment, Transfers
-from protocols.economy.operations.solutions import SubmitSolution
-from protocols.economy.operations.tasks import CancelTask
-from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
-from protocols.economy.operations.variables import (
+from protocols.ledger.operations.payments import PayAll, Payment, Transfers
+from protocols.ledger.operations.solutions import SubmitSolution
+from protocols.ledger.operations.tasks import CancelTask
+from protocols.ledger.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.ledger.operations.variables import (
     CommitReport,
     OpenVariable,
     RevealReport,
     SetVariable,
 )
-from protocols.economy.operations.votes import AskedVoters, AskVoters
-from protocols.economy.semantics import SUPPORTED
+from protocols.ledger.operations.votes import AskedVoters, AskVoters
+from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import PREPARE_KIND, Prepare
 
 _PHASE_MS = 4_000

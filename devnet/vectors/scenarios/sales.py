@@ -15,8 +15,8 @@ from crdt.facts.auctions import AuctionPhase, AuctionTerms, BundleBid, Lot
 from devnet.vectors.fixtures.places import digest
 from devnet.vectors.scenarios.village import Village
 from protocols.auction.commit_reveal import compute_auction_commitment
-from protocols.economy.auction_model import compute_auction_id
-from protocols.economy.operations.auctions import (
+from protocols.ledger.auction_model import compute_auction_id
+from protocols.ledger.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
     CommitAuctionBid,
@@ -25,8 +25,8 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.operations.body import Body
-from protocols.economy.operations.operation import Held, Inventory
+from protocols.ledger.operations.body import Body
+from protocols.ledger.operations.operation import Held, Inventory
 
 OPENER = "alice"
 PHASE_MS = 4_000

@@ -9,10 +9,10 @@ ledger's rules.
 from collections.abc import Callable
 
 from devnet.vectors.scenarios.village import Village
-from protocols.economy.members.votes import VETO_MS
-from protocols.economy.operations.members import TakePlace, VetoSuccession, VoteMember
-from protocols.economy.operations.operation import JoinCommittee, LeaveCommittee
-from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
+from protocols.ledger.members.votes import VETO_MS
+from protocols.ledger.operations.members import TakePlace, VetoSuccession, VoteMember
+from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee
+from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
 
 
 def seats_by_consent() -> Village:

@@ -32,8 +32,8 @@ from devnet.vectors.scenarios.village import (
     Village,
 )
 from identity.sealing import BOX_BYTES
-from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
-from protocols.economy.operations.operation import (
+from protocols.ledger.operations.cells import NameWriter, Prepay, WriteCell
+from protocols.ledger.operations.operation import (
     BidOpening,
     Bond,
     ConsentCommittee,
@@ -47,8 +47,8 @@ from protocols.economy.operations.operation import (
     Transfer,
     Unbond,
 )
-from protocols.economy.operations.tasks import AcceptWork, Beat, GiveKeys, Heartbeat, TaskKey
-from protocols.economy.roll import PERIOD_MS
+from protocols.ledger.operations.tasks import AcceptWork, Beat, GiveKeys, Heartbeat, TaskKey
+from protocols.ledger.roll import PERIOD_MS
 
 RIGHT = "right"
 WRONG = "wrong"

@@ -3,11 +3,11 @@
 from msgspec.structs import replace
 
 from devnet.vectors.scenarios.village import Village
-from protocols.economy.operations.cells import NameWriter, WriteCell
-from protocols.economy.operations.operation import Transfer
-from protocols.economy.operations.tabs import FundTab
-from protocols.named_rules import SINCE
-from protocols.successor.founding import make_successor
+from protocols.ledger.named_rules import SINCE
+from protocols.ledger.operations.cells import NameWriter, WriteCell
+from protocols.ledger.operations.operation import Transfer
+from protocols.ledger.operations.tabs import FundTab
+from protocols.ledger.successor.founding import make_successor
 
 
 def make_predecessor() -> Village:

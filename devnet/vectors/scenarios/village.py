@@ -23,15 +23,14 @@ from devnet.vectors.generators.proofs import QUORUM, certify
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
-from protocols import light
-from protocols.agents.packs import encode_pack_output
 from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
 from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_run_key
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
-from protocols.economy.chain import Chain
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import (
+from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.chain import Chain
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,
     Body,
@@ -43,12 +42,13 @@ from protocols.economy.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.economy.operations.receipts import check_receipt, compute_digest_with_files
-from protocols.economy.outages import find_missed_pulse_ms
-from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.operations.receipts import check_receipt, compute_digest_with_files
+from protocols.ledger.outages import find_missed_pulse_ms
+from protocols.ledger.proofs import light
+from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
 from protocols.pbft.pool import Request
-from protocols.requests import parse_request
+from protocols.tasks.packs import encode_pack_output
 
 CAPABILITY = digest("econode/vectors capability")
 OFFERED = OfferedCapability(CAPABILITY, "stats", "1")

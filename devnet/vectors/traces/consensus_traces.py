@@ -20,13 +20,13 @@ from devnet.vectors.traces.trace_form import TRACE_FORMAT, ConsensusTrace, Membe
 from identity import keys, schema
 from identity.errors import EconodeError
 from identity.keys import PrivateKey
-from protocols.economy.operations.operation import (
+from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
     Operation,
     Transfer,
 )
-from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.messages import (
     FRAME_BYTES_MAX,
     NEW_VIEW_KIND,

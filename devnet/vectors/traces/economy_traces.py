@@ -19,9 +19,9 @@ from devnet.vectors.scenarios.village import Village, list_tags
 from devnet.vectors.traces.trace_form import TRACE_FORMAT, BatchStep, EconomyTrace
 from identity import schema
 from identity.errors import EconodeError, InvalidBytes
-from protocols.economy.chain import Chain
-from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import Genesis
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.receipts import check_receipt
 from protocols.messages import compute_batch_digest
 
 NAMES = (

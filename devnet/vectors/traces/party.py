@@ -5,9 +5,9 @@ from functools import partial
 from devnet.vectors.traces.trace_form import MemberStep, Sent
 from identity.errors import InvalidBytes
 from identity.keys import PrivateKey
-from protocols.economy.chain import Chain
-from protocols.economy.operations.receipts import check_receipt
 from protocols.genesis import Genesis
+from protocols.ledger.chain import Chain
+from protocols.ledger.operations.receipts import check_receipt
 from protocols.messages import CommitteeMessage
 from protocols.pbft.core import Core
 from protocols.router import Router, Seat, decode_frame, encode_frame, pack_votes

@@ -14,23 +14,23 @@ import msgspec
 
 from econode.exec import routes, transfer
 from econode.exec.display import shorten
+from econode.exec.folders import inheriting
+from econode.exec.folders.baseline import load_baseline, load_terms
+from econode.exec.folders.following import note_followed
+from econode.exec.folders.inheriting import ChainNotes, load_chain, load_start
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.accepting import Acceptance
+from econode.exec.folders.receiving.held import Held
+from econode.exec.folders.scope import Extra, Scope
+from econode.exec.folders.sending.consent import Consent, read_sellers
+from econode.exec.folders.sending.shipment import Shipment, pack
+from econode.exec.folders.travelling import record_facts
+from econode.exec.formats.manifest import Entry, Kind, describe_version
+from econode.exec.formats.queue_messages import EDITED_MAX, PREDECESSORS_MAX
 from econode.exec.inputs.inherited import add_base
 from econode.exec.link import Link, SellerFailed
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
 from econode.exec.sweeps.notes import load_notes
-from econode.folders import inheriting
-from econode.folders.accepting import Acceptance
-from econode.folders.baseline import load_baseline, load_terms
-from econode.folders.consent import Consent, read_sellers
-from econode.folders.following import note_followed
-from econode.folders.held import Held
-from econode.folders.inheriting import ChainNotes, load_chain, load_start
-from econode.folders.project import Project
-from econode.folders.scope import Extra, Scope
-from econode.folders.shipment import Shipment, pack
-from econode.folders.travelling import record_facts
-from econode.formats.commands.manifest import Entry, Kind, describe_version
-from econode.formats.commands.queue_messages import EDITED_MAX, PREDECESSORS_MAX
 from econode.problem import Problem
 from econode.project.policy import Hold
 from econode.schemas.jobs import JobShown

@@ -11,12 +11,12 @@ from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.retrieval import fetch_whole
 from econode.exec.describe.option import Interface
 from econode.exec.display import shorten
+from econode.exec.folders.baseline import is_attended, load_baseline
+from econode.exec.folders.following import note_followed
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.accepting import Acceptance
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
-from econode.folders.accepting import Acceptance
-from econode.folders.baseline import is_attended, load_baseline
-from econode.folders.following import note_followed
-from econode.folders.project import Project
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.wording import flag

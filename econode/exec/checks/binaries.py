@@ -18,8 +18,8 @@ import msgspec
 
 from econode.exec.checks.part import TOLERANCE, Comparison, Part
 from econode.exec.checks.timings import mentions_time
-from econode.pool.results.archives import Member
-from econode.pool.results.differences import ROW_ITEMS_MAX
+from econode.functions.results.archives import Member
+from econode.functions.results.differences import ROW_ITEMS_MAX
 from econode.values.closeness import compare_numbers, compare_trees
 
 TORCH_CHECKSUM = "/.data/serialization_id"

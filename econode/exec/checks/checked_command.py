@@ -13,6 +13,11 @@ from econode.exec.checks.vote import Finding, Verdict, Witness
 from econode.exec.checks.witnesses import Runner, SellerWitness, SharedInput, Task
 from econode.exec.deliver.reporter import make_reporter
 from econode.exec.display import Display, describe_cost
+from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.receiving.held import HeldResults, get_job
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.messages import BATCH_BYTES, STDERR, STDOUT
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo
@@ -20,11 +25,6 @@ from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
-from econode.folders.baseline import Baseline
-from econode.folders.held import HeldResults, get_job
-from econode.folders.placing import Report
-from econode.folders.shipment import Shipment
-from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.text.quantities import format_count

@@ -15,14 +15,14 @@ from msgspec.structs import replace
 from econode.exec.checks import texts, timings
 from econode.exec.checks.files import FileDiffer, weigh_bytes
 from econode.exec.checks.part import Comparison, Part
-from econode.folders.baseline import Baseline
-from econode.folders.chunking import write_file
-from econode.folders.delivery import Delivery
-from econode.folders.placing import Report
-from econode.folders.staging import Download
-from econode.formats.commands.manifest import Entry, Kind, count_bytes, split_keys
-from econode.formats.commands.messages import STDOUT, Outcome
-from econode.pool.results.differences import Address
+from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.chunking import write_file
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.receiving.staging import Download
+from econode.exec.formats.manifest import Entry, Kind, count_bytes, split_keys
+from econode.exec.formats.messages import STDOUT, Outcome
+from econode.functions.results.differences import Address
 from econode.problem import Problem
 from econode.project.build_state import find_environments
 from econode.project.filtering import is_version_control

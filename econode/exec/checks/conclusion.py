@@ -17,15 +17,15 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Variation, Verdict, Vote, Witness
 from econode.exec.checks.witnesses import Runner, Task
 from econode.exec.describe.option import Interface
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.held import HeldResults
+from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.formats.messages import STDOUT
 from econode.exec.job import OpenJob
 from econode.exec.path_names import PathNames
-from econode.folders.delivery import Delivery
-from econode.folders.held import HeldResults
-from econode.folders.judging import Run
-from econode.folders.placing import Report
-from econode.formats.commands.messages import STDOUT
+from econode.functions.scheduling.records import compute_check_weight
 from econode.machine.cache_folder import find_cache
-from econode.pool.scheduling.records import compute_check_weight
 from econode.project.filtering import RESULTS_FOLDER
 from econode.schemas.commands import CheckReport
 from econode.text.json_text import make_printable

@@ -10,8 +10,8 @@ from pathlib import Path
 
 from econode.exec.checks import binaries, texts, timings
 from econode.exec.checks.part import PARTS_MAX, TOLERANCE, Comparison, Part
-from econode.pool.results.archives import Blob, Member
-from econode.pool.results.differences import UNPACKED_BYTES_MAX, Address, Differ, are_equal
+from econode.functions.results.archives import Blob, Member
+from econode.functions.results.differences import UNPACKED_BYTES_MAX, Address, Differ, are_equal
 
 _ARCHIVE_DEPTH_MAX = 3
 _EXPANSION_MAX = 50

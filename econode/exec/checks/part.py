@@ -4,7 +4,7 @@ from collections.abc import Collection
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from econode.pool.results.differences import Address
+from econode.functions.results.differences import Address
 from econode.values.closeness import FLOAT32_TOLERANCE
 
 TOLERANCE = FLOAT32_TOLERANCE

@@ -12,13 +12,13 @@ from econode.exec.checks.vote import Witness
 from econode.exec.checks.witnesses import SellerWitness, Task
 from econode.exec.describe.option import Interface
 from econode.exec.display import YES
+from econode.exec.folders.history import History
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Cargo, Parcel
 from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
-from econode.folders.history import History
 from econode.problem import Problem
 from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
 from econode.text.peer_names import format_peer_name

@@ -14,14 +14,14 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Verdict
 from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.formats.messages import Outcome
 from econode.exec.pack.parcel import Parcel
 from econode.exec.run.remote_command import RemoteCommand
 from econode.exec.sweeps.attendance import Attendance, HomePlace, Output
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep
-from econode.folders.placing import Report
-from econode.formats.commands.messages import Outcome
-from econode.pool.scheduling.records import Records
+from econode.functions.scheduling.records import Records
 from econode.text.quantities import format_count
 from econode.text.wording import Message
 

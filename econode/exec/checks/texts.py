@@ -14,7 +14,7 @@ from pathlib import Path
 from econode.exec.checks import timings
 from econode.exec.checks.part import LENGTH, PARTS_MAX, TOLERANCE, Comparison, Part
 from econode.exec.checks.timings import WORD_BYTES_MAX, Likeness, Line
-from econode.pool.results.differences import SEPARATORS, TEXT_BYTES_MAX, Address
+from econode.functions.results.differences import SEPARATORS, TEXT_BYTES_MAX, Address
 from econode.values.closeness import compare_numbers
 
 _HEAD_BYTES = 1 << 16

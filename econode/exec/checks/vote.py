@@ -28,7 +28,7 @@ from econode.exec.checks.part import (
     list_addresses,
     select_covered,
 )
-from econode.pool.results.differences import Address
+from econode.functions.results.differences import Address
 
 _RUNS_MIN, _LONG_RUNS_FOR_BLAME, _RUNS_MAX = 2, 3, 5
 """The runs at each witness after a difference. A coin can fall alike a few times, so more runs

@@ -19,16 +19,9 @@ import msgspec
 from econode.exec import routes, transfer
 from econode.exec.checks.comparison import Result
 from econode.exec.checks.vote import Witness
-from econode.exec.job import OpenJob
-from econode.exec.link import Link
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
-from econode.exec.place.award import LATE_SECONDS, is_late
-from econode.exec.run.project_site import order_parcel
-from econode.exec.run.remote_command import RemoteCommand
-from econode.folders.baseline import Baseline
-from econode.formats.commands.manifest import Entry
-from econode.formats.commands.messages import (
+from econode.exec.folders.baseline import Baseline
+from econode.exec.formats.manifest import Entry
+from econode.exec.formats.messages import (
     BATCH_BYTES,
     STDERR,
     STDOUT,
@@ -37,7 +30,14 @@ from econode.formats.commands.messages import (
     Order,
     Outcome,
 )
-from econode.pool.termination import start_thread
+from econode.exec.job import OpenJob
+from econode.exec.link import Link
+from econode.exec.pack.packer import Packer
+from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.place.award import LATE_SECONDS, is_late
+from econode.exec.run.project_site import order_parcel
+from econode.exec.run.remote_command import RemoteCommand
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 
 _LOOK_SECONDS = 30.0

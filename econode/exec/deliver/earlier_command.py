@@ -6,6 +6,9 @@ from pathlib import Path
 
 from econode.exec.deliver.job_end import await_end
 from econode.exec.display import shorten
+from econode.exec.folders.history import locate_history
+from econode.exec.folders.project import Project
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END
 from econode.exec.job import get_token
 from econode.exec.link import Link
 from econode.exec.place.system_answers import explain_detached_failure
@@ -16,9 +19,6 @@ from econode.exec.run.remote_command import (
     CommandForgotten,
     RemoteCommand,
 )
-from econode.folders.history import locate_history
-from econode.folders.project import Project
-from econode.formats.commands.messages import OFFSET_PAST_LOG_END
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.text.wording import Text, flag

@@ -5,16 +5,16 @@ from contextlib import suppress
 
 from econode.exec.deliver.reporter import explain_delivery_errors, make_reporter
 from econode.exec.display import describe_cost
+from econode.exec.folders.baseline import load_baseline, note_delivered
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.staging import Staging
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Parcel
 from econode.exec.routes import SHOW
 from econode.exec.run.foreground import Ending
 from econode.exec.run.purchase import Purchase
-from econode.folders.baseline import load_baseline, note_delivered
-from econode.folders.delivery import Delivery
-from econode.folders.judging import Run
-from econode.folders.staging import Staging
 from econode.problem import Problem
 
 INTERRUPTED_EXIT_CODE = 128 + signal.SIGINT

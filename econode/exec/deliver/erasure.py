@@ -7,16 +7,16 @@ from contextlib import closing
 
 from econode.client.address import TOKEN_VARIABLE, read_token_variable
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
+from econode.exec.folders.baseline import UNFETCHED_TOPIC, list_unfetched
+from econode.exec.folders.history import LEFT_THERE_TOPIC, History
+from econode.exec.folders.sending.consent import SELLERS_TOPIC
+from econode.exec.formats.messages import Done, Forget
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.place.auction import Ties
 from econode.exec.place.probes import PROBES_TOPIC
 from econode.exec.place.system_answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
-from econode.folders.baseline import UNFETCHED_TOPIC, list_unfetched
-from econode.folders.consent import SELLERS_TOPIC
-from econode.folders.history import LEFT_THERE_TOPIC, History
-from econode.formats.commands.messages import Done, Forget
 from econode.problem import Problem
 from econode.text.wording import flag
 

@@ -4,13 +4,13 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 
-from econode.environments.program_packages import advise_options, suggest_option
+from econode.exec.environments.conda.program_packages import advise_options, suggest_option
+from econode.exec.folders.git.git_stand_in import SEND_HISTORY, list_repositories
+from econode.exec.folders.scope import ExtraKind, holds_home, is_within
+from econode.exec.formats.container_paths import HOME, is_system_path
+from econode.exec.formats.manifest import list_parents
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.notices import Notices
-from econode.folders.git_stand_in import SEND_HISTORY, list_repositories
-from econode.folders.scope import ExtraKind, holds_home, is_within
-from econode.formats.commands.container_paths import HOME, is_system_path
-from econode.formats.commands.manifest import list_parents
 from econode.machine.cache_folder import find_model_cache
 from econode.project.filtering import Omission, judge_name
 from econode.text.wording import Text, flag

@@ -15,11 +15,11 @@ from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.retrieval import fetch
 from econode.exec.describe.forms import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.formats.messages import Outcome
 from econode.exec.link import Link
 from econode.exec.routes import SHOW
 from econode.exec.run.late_system import resume
 from econode.exec.run.ports import Forwarder
-from econode.formats.commands.messages import Outcome
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 

@@ -3,13 +3,13 @@ results."""
 
 import os
 
+from econode.exec.folders.baseline import load_terms
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.approvals import find_place
+from econode.exec.folders.receiving.held import Held
+from econode.exec.folders.receiving.outdated import OutdatedFiles
+from econode.exec.folders.receiving.placing import Report
 from econode.exec.path_names import NAMES_SHOWN, PathNames
-from econode.folders.approvals import find_place
-from econode.folders.baseline import load_terms
-from econode.folders.held import Held
-from econode.folders.outdated import OutdatedFiles
-from econode.folders.placing import Report
-from econode.folders.project import Project
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 

@@ -9,16 +9,16 @@ from itertools import product
 import msgspec
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
+from econode.exec.folders.baseline import load_terms
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.accepting import Acceptance, list_approvable
+from econode.exec.folders.receiving.approvals import find_place
+from econode.exec.folders.receiving.held import Held, get_job, list_paths
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import Kind
 from econode.exec.job import OpenJob
 from econode.exec.path_names import NAMES_SHOWN, PathNames, join_few
-from econode.folders.accepting import Acceptance, list_approvable
-from econode.folders.approvals import find_place
-from econode.folders.baseline import load_terms
-from econode.folders.held import Held, get_job, list_paths
-from econode.folders.placing import Report
-from econode.folders.project import Project
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import Kind
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.policy import Hold

@@ -17,6 +17,16 @@ from econode.exec.deliver.earlier_command import (
 from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.reporter import Reporter, explain_delivery_errors, has_failed
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, describe_cost, shorten
+from econode.exec.folders.baseline import NO_RUNS, load_baseline, note_abandoned, note_delivered
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving import undoing
+from econode.exec.folders.receiving.accepting import Acceptance
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.scope import is_within
+from econode.exec.formats.manifest import list_parents
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END
 from econode.exec.job import get_token
 from econode.exec.link import Link
 from econode.exec.path_names import PathNames, join_few
@@ -25,16 +35,6 @@ from econode.exec.run.remote_command import (
     BILLING_TIMEOUT_SECONDS,
     CommandForgotten,
 )
-from econode.folders import undoing
-from econode.folders.accepting import Acceptance
-from econode.folders.baseline import NO_RUNS, load_baseline, note_abandoned, note_delivered
-from econode.folders.delivery import Delivery
-from econode.folders.judging import Run
-from econode.folders.placing import Report
-from econode.folders.project import Project
-from econode.folders.scope import is_within
-from econode.formats.commands.manifest import list_parents
-from econode.formats.commands.messages import OFFSET_PAST_LOG_END
 from econode.machine.cache_folder import find_cache
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
@@ -68,7 +68,7 @@ def fetch_whole(link: Link, prefix: str) -> bool:
 
 def leave(link: Link, prefix: str, texts: Sequence[str]) -> int:
     """Record that the user needs no results at these paths, now or later."""
-    from econode.folders.outdated import leave_there
+    from econode.exec.folders.receiving.outdated import leave_there
 
     job = link.call(SHOW, prefix=prefix)
     link.turn_to(job.id)
@@ -156,7 +156,7 @@ def _fetch_into(
 ) -> list[_Fetched]:
     """Fetch a job, after the jobs whose files it has started from."""
     from econode.exec.chains.chain import continue_followers  # `exec` never needs it
-    from econode.folders.inheriting import list_predecessors
+    from econode.exec.folders.inheriting import list_predecessors
 
     earlier = [
         link.call(SHOW, prefix=each)
@@ -309,7 +309,7 @@ def _open_project(link: Link, job: JobShown) -> Project:
 
 def _download_changes(link: Link, job: JobShown, project: Project) -> tuple[Report, str, bool]:
     """The delivery's report, the job's state in words, and whether the command was stopped."""
-    from econode.folders.inheriting import load_start, note_left
+    from econode.exec.folders.inheriting import load_start, note_left
 
     short_id = shorten(job.id)
     try:

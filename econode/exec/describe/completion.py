@@ -11,8 +11,8 @@ from econode.exec.describe.forms import read_memory
 from econode.exec.describe.options import Options
 from econode.exec.describe.proposals import propose_named
 from econode.exec.display import Display
-from econode.folders.consent import Consent
-from econode.folders.scope import ExtraKind
+from econode.exec.folders.scope import ExtraKind
+from econode.exec.folders.sending.consent import Consent
 from econode.problem import Problem
 
 
@@ -43,8 +43,8 @@ def complete_options(options: Options, consent: Consent, display: Display) -> Op
 def _resolve_launcher(options: Options, display: Display) -> Options:
     if "run" not in options.argv[1:3]:  # spares most commands the imports
         return options
-    from econode.environments.launchers import resolve
     from econode.exec.describe.docker_line import refuse_docker_run
+    from econode.exec.environments.launchers import resolve
 
     refuse_docker_run(options.argv)
     if options.argv[1] != "run":

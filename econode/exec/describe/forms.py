@@ -66,7 +66,7 @@ def _read_seconds(text: str) -> int:
 
 def _read_bid(text: str) -> int:
     """The percentage that a multiple of the rate stands for."""
-    from econode.formats.commands.queue_messages import BID_MAX, NO_BID, RESERVE  # slow to import
+    from econode.exec.formats.queue_messages import BID_MAX, NO_BID, RESERVE  # slow to import
 
     with suppress(ValueError):
         bid = NO_BID * float(text.removesuffix("x"))

@@ -9,10 +9,10 @@ from dataclasses import replace
 
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
+from econode.exec.images.cache import OpenImage, open_image
+from econode.exec.images.sources import find_source
+from econode.exec.images.unpacking import BadImage, OtherPlatform
 from econode.exec.link import Seller
-from econode.images.cache import OpenImage, open_image
-from econode.images.sources import find_source
-from econode.images.unpacking import BadImage, OtherPlatform
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 

@@ -8,7 +8,7 @@ from typing import Any
 from econode.exec.describe.forms import SWITCH
 from econode.exec.describe.option import Interface, Offered
 from econode.exec.describe.options import EXCLUSIONS, OPTIONS, PREREQUISITES, Options
-from econode.formats.commands.steps import WORKSPACE_ARGV
+from econode.exec.formats.steps import WORKSPACE_ARGV
 from econode.problem import Problem
 from econode.text.wording import Flag, Text, flag, join, render
 

@@ -6,13 +6,13 @@ import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, nullcontext
 
-from econode.environments.captured import Captured
-from econode.environments.capturing import capture
-from econode.environments.program_packages import add_linker
 from econode.errors import Error
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.folders.scope import Scope
+from econode.exec.environments.captured import Captured
+from econode.exec.environments.capturing import capture
+from econode.exec.environments.conda.program_packages import add_linker
+from econode.exec.folders.scope import Scope
 from econode.problem import Problem
 from econode.project.target import Target
 from econode.text.wording import Text, flag
@@ -71,7 +71,7 @@ def solve_tools(tools: Sequence[str], target: Target) -> bytes:
     """The description of these packages of conda-forge; empty for none. Raises Problem."""
     if not tools:
         return b""
-    from econode.environments.conda_solving import describe_tools
+    from econode.exec.environments.conda.conda_solving import describe_tools
 
     try:
         return describe_tools(add_linker(tools), target)

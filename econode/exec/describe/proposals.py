@@ -9,11 +9,11 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import islice
 
+from econode.exec.folders.scope import Extra, ExtraKind, is_within
+from econode.exec.folders.sending.consent import Consent
+from econode.exec.formats.container_paths import find_mount_obstacle
+from econode.exec.formats.manifest import list_parents
 from econode.exec.link import explain
-from econode.folders.consent import Consent
-from econode.folders.scope import Extra, ExtraKind, is_within
-from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.manifest import list_parents
 from econode.machine.cache_folder import find_model_cache
 from econode.project.languages import TEST_RUNNERS
 

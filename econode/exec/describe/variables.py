@@ -12,9 +12,9 @@ import msgspec
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.folders.consent import Consent
-from econode.folders.history import History
-from econode.folders.scope import ExtraKind
+from econode.exec.folders.history import History
+from econode.exec.folders.scope import ExtraKind
+from econode.exec.folders.sending.consent import Consent
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable
 from econode.project.home_variables import is_setting

@@ -11,14 +11,14 @@ from glob import has_magic
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
+from econode.exec.folders.project import Project
+from econode.exec.folders.scope import is_within
+from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.surveying import preview_project
+from econode.exec.formats.manifest import Kind
 from econode.exec.inputs.patterns import list_matches, resolve_start
 from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input, list_hints, make_inputs, read_inputs
-from econode.folders.consent import Consent
-from econode.folders.project import Project
-from econode.folders.scope import is_within
-from econode.folders.surveying import preview_project
-from econode.formats.commands.manifest import Kind
 from econode.problem import Problem
 from econode.text.wording import flag
 

@@ -12,18 +12,18 @@ from msgspec.structs import replace
 
 from econode.exec.describe.option import Interface
 from econode.exec.describe.options import Options
-from econode.exec.inputs.patterns import find_start, list_matches, resolve_start
-from econode.exec.inputs.placeholders import fill_placeholders
-from econode.exec.inputs.sources import Input, parse_inputs, require_inputs
-from econode.folders.scope import Scope
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import (
+from econode.exec.folders.scope import Scope
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import (
     Entry,
     Kind,
     count_bytes,
     list_parents,
     split_keys,
 )
+from econode.exec.inputs.patterns import find_start, list_matches, resolve_start
+from econode.exec.inputs.placeholders import fill_placeholders
+from econode.exec.inputs.sources import Input, parse_inputs, require_inputs
 from econode.problem import Problem
 from econode.schemas.starts import TABLE_BYTES_MAX, InputSource
 from econode.schemas.sweeps import SWEEP_INPUTS_MAX, SweepInput

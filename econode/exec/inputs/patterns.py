@@ -6,8 +6,8 @@ from fnmatch import fnmatchcase
 from glob import has_magic
 from itertools import takewhile
 
-from econode.folders.scope import Scope, is_within
-from econode.formats.commands.manifest import Kind
+from econode.exec.folders.scope import Scope, is_within
+from econode.exec.formats.manifest import Kind
 
 
 def find_start(pattern: str, scope: Scope) -> bytes | None:

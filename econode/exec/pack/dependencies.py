@@ -16,20 +16,20 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from econode.exec.describe.proposals import is_ignored
+from econode.exec.folders.project import Project
+from econode.exec.folders.scope import Extra, ExtraKind, Scope, is_within
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.container_paths import find_mount_obstacle
+from econode.exec.formats.manifest import list_parents
 from econode.exec.link import explain
 from econode.exec.pack.environment import Environment, combine, make_files_part
-from econode.folders.project import Project
-from econode.folders.scope import Extra, ExtraKind, Scope, is_within
-from econode.folders.shipment import Shipment
-from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.manifest import list_parents
+from econode.exec.system.own_packages import Library
 from econode.machine.cache_folder import find_cache
 from econode.machine.platforms import GLIBC_SYMBOL_VERSION, MACHINE, PROGRAM_MAGIC, read_glibc
 from econode.machine.syncing import write_atomic
 from econode.problem import Problem
 from econode.project import languages
 from econode.project.target import Target
-from econode.system.own_packages import Library
 
 _FOLDER = b".dependencies"
 """The folder of the caches' files in the manifest of included files."""

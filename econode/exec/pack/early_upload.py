@@ -12,11 +12,11 @@ from dataclasses import dataclass, field
 from itertools import compress
 from queue import SimpleQueue
 
+from econode.exec.formats import messages
+from econode.exec.formats.manifest import Entry, encode_manifest
+from econode.exec.formats.messages import BATCH_BYTES, Chunks, Done, Expect, Lacking
 from econode.exec.link import Seller
 from econode.exec.transfer import compress_all
-from econode.formats.commands import messages
-from econode.formats.commands.manifest import Entry, encode_manifest
-from econode.formats.commands.messages import BATCH_BYTES, Chunks, Done, Expect, Lacking
 from econode.problem import Problem
 
 _WAITING_BATCHES_MAX = 4

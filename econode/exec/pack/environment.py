@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 import msgspec
 
-from econode.environments.captured import Captured, CarriedPackage
+from econode.exec.environments.captured import Captured, CarriedPackage
+from econode.exec.folders.project import Project
+from econode.exec.formats.manifest import Entry, Kind, list_parents
+from econode.exec.formats.messages import Account
+from econode.exec.formats.system_messages import System
 from econode.exec.job import OpenJob
 from econode.exec.link import explain
-from econode.folders.project import Project
-from econode.formats.commands.manifest import Entry, Kind, list_parents
-from econode.formats.commands.messages import Account
-from econode.formats.commands.system_messages import System
 from econode.problem import Problem
 from econode.project.environment_secrets import Finding
 from econode.project.file_kinds import has_source_suffix
@@ -24,7 +24,7 @@ from econode.schemas.commands import CommandBid
 from econode.text.wording import flag
 
 if TYPE_CHECKING:
-    from econode.system.reading import ServedPart
+    from econode.exec.system.reading import ServedPart
 
 _FOLDER = b".packages"
 """The folder of the carried packages in the manifest of included files."""

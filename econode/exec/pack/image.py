@@ -13,6 +13,14 @@ from msgspec.structs import replace
 from econode.exec.describe.image_source import JobImage
 from econode.exec.describe.options import Options
 from econode.exec.display import YES, Display
+from econode.exec.folders.scope import Extra, ExtraKind
+from econode.exec.formats.container_paths import REPLACED_ETC_FILES
+from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.system_messages import LISTINGS_FOLDER, System, SystemPart
+from econode.exec.images import screening
+from econode.exec.images.accounts import find_account
+from econode.exec.images.cache import OpenImage
+from econode.exec.images.flattening import NO_CONTENT
 from econode.exec.job import OpenJob
 from econode.exec.pack.environment import (
     SNAPSHOT_BYTES_MAX,
@@ -25,14 +33,6 @@ from econode.exec.pack.question import describe_files
 from econode.exec.path_names import join_few
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.vetting import explain_whole_copy
-from econode.folders.scope import Extra, ExtraKind
-from econode.formats.commands.container_paths import REPLACED_ETC_FILES
-from econode.formats.commands.manifest import Entry, Kind
-from econode.formats.commands.system_messages import LISTINGS_FOLDER, System, SystemPart
-from econode.images import screening
-from econode.images.accounts import find_account
-from econode.images.cache import OpenImage
-from econode.images.flattening import NO_CONTENT
 from econode.problem import Problem
 from econode.text.wording import flag
 

@@ -5,14 +5,14 @@ from contextlib import suppress
 
 from msgspec.structs import replace
 
-from econode.folders.chunking import cut_bytes
-from econode.formats.commands.manifest import MANIFEST_BYTES_MAX, Entry, encode_manifest, make_key
-from econode.formats.commands.system_messages import BLOCK_BYTES
-from econode.images.cache import OpenImage
-from econode.images.flattening import NO_CONTENT
-from econode.images.unpacking import BadImage
+from econode.exec.folders.chunking import cut_bytes
+from econode.exec.formats.manifest import MANIFEST_BYTES_MAX, Entry, encode_manifest, make_key
+from econode.exec.formats.system_messages import BLOCK_BYTES
+from econode.exec.images.cache import OpenImage
+from econode.exec.images.flattening import NO_CONTENT
+from econode.exec.images.unpacking import BadImage
+from econode.exec.system.reading import ServedPart
 from econode.machine.syncing import write_atomic
-from econode.system.reading import ServedPart
 
 
 class ImagePart(ServedPart):

@@ -3,10 +3,10 @@
 import os
 from contextlib import suppress
 
-from econode.folders.scope import is_within
-from econode.folders.shipment import Shipment
-from econode.formats.commands.container_paths import find_mount_obstacle, is_system_path
-from econode.formats.commands.messages import INCLUDED_MOUNTS_MAX
+from econode.exec.folders.scope import is_within
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.container_paths import find_mount_obstacle, is_system_path
+from econode.exec.formats.messages import INCLUDED_MOUNTS_MAX
 from econode.machine.cache_folder import find_model_cache, find_user_cache, read_path_variable
 from econode.problem import Problem
 from econode.project.environment_secrets import Secrets, is_secret_variable

@@ -3,15 +3,15 @@
 import os
 from collections.abc import Collection, Iterator, Sequence
 
+from econode.exec.folders.baseline import list_unfetched
+from econode.exec.folders.git.git_stand_in import SEND_HISTORY
+from econode.exec.folders.history import locate_history
+from econode.exec.folders.receiving.held import Held, get_job, list_paths
+from econode.exec.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
+from econode.exec.folders.sending.consent import Consent
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import list_parents
 from econode.exec.path_names import PathNames
-from econode.folders.baseline import list_unfetched
-from econode.folders.consent import Consent
-from econode.folders.git_stand_in import SEND_HISTORY
-from econode.folders.held import Held, get_job, list_paths
-from econode.folders.history import locate_history
-from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import list_parents
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.project.ignoring import IGNORE_FILE
@@ -173,7 +173,7 @@ def require_predecessors_files(shipment: Shipment, job: str, awaited: Collection
 
     The `awaited` jobs hand their files on by themselves. Raises Problem or OSError.
     """
-    from econode.folders.following import find_lacking  # only `--after` needs it
+    from econode.exec.folders.following import find_lacking  # only `--after` needs it
 
     if (held := find_lacking(shipment.project, shipment.baseline, job, awaited)) is None:
         return

@@ -10,6 +10,15 @@ from msgspec.structs import replace
 from econode.exec import transfer
 from econode.exec.describe.variables import UNANSWERED, Variables, read_terms
 from econode.exec.display import make_reading_meter
+from econode.exec.folders.baseline import GitView, list_unfetched, note_abandoned
+from econode.exec.folders.history import History
+from econode.exec.folders.scope import Extra, ExtraKind, Scope, is_within
+from econode.exec.folders.sending.consent import note_sellers, read_sellers
+from econode.exec.folders.sending.scanning import VetSizes
+from econode.exec.folders.sending.shipment import Shipment, pack
+from econode.exec.formats.container_paths import find_mount_obstacle
+from econode.exec.formats.messages import Done, Forget
+from econode.exec.formats.revisions import REVISION_OF_OWN_FOLDERS
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.pack import dependencies
@@ -23,15 +32,6 @@ from econode.exec.place.placer import Placer
 from econode.exec.place.staying_packages import vet_sellers_system
 from econode.exec.place.ties import note_size
 from econode.exec.place.vetting import require_room
-from econode.folders.baseline import GitView, list_unfetched, note_abandoned
-from econode.folders.consent import note_sellers, read_sellers
-from econode.folders.history import History
-from econode.folders.scanning import VetSizes
-from econode.folders.scope import Extra, ExtraKind, Scope, is_within
-from econode.folders.shipment import Shipment, pack
-from econode.formats.commands.container_paths import find_mount_obstacle
-from econode.formats.commands.messages import Done, Forget
-from econode.formats.commands.revisions import REVISION_OF_OWN_FOLDERS
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
 from econode.text.wording import flag

@@ -4,10 +4,10 @@ from collections.abc import Mapping, Sequence
 
 import msgspec
 
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import count_bytes
 from econode.exec.pack.environment import Environment
 from econode.exec.place.candidates import Candidate
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import count_bytes
 
 
 class Parcel(msgspec.Struct, frozen=True):

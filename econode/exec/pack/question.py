@@ -8,20 +8,20 @@ from typing import TYPE_CHECKING
 
 from econode.exec.describe.variables import Variables
 from econode.exec.display import YES, Display, format_bytes, make_reading_meter
+from econode.exec.folders.project import Project
+from econode.exec.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, Scope
+from econode.exec.folders.sending.consent import Consent, read_sellers
+from econode.exec.folders.sending.scanning import Scan
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import Kind, count_bytes
 from econode.exec.path_names import PathNames
 from econode.exec.place.system_choice import SystemChooser, SystemUse
-from econode.folders.consent import Consent, read_sellers
-from econode.folders.project import Project
-from econode.folders.scanning import Scan
-from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, Scope
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import Kind, count_bytes
 from econode.problem import Problem
 from econode.project.languages import list_cached
 from econode.text.quantities import format_count
 
 if TYPE_CHECKING:
-    from econode.folders.surveying import Survey
+    from econode.exec.folders.sending.surveying import Survey
 from econode.text.wording import Text, flag
 
 _ONLY = ("o", "only")
@@ -119,7 +119,7 @@ class Question:
 
     def _ask(self, is_first: bool) -> bool:
         """True if the user has agreed to all. The sizes come from the listing."""
-        from econode.folders.surveying import Surveyor  # most runs ask nothing
+        from econode.exec.folders.sending.surveying import Surveyor  # most runs ask nothing
 
         consent = self._consent
         answers = consent.read_answers(self._recipients)

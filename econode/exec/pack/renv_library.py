@@ -9,8 +9,8 @@ import re
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from econode.folders.scope import is_within
-from econode.folders.shipment import Shipment
+from econode.exec.folders.scope import is_within
+from econode.exec.folders.sending.shipment import Shipment
 from econode.text.wording import Text, flag
 
 _FOLDER = b"renv/library"

@@ -8,25 +8,25 @@ from functools import partial
 from msgspec.structs import replace
 
 from econode.exec.display import Display, Meter
-from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
-from econode.exec.path_names import join_few
-from econode.exec.place.staying_packages import vet_own_system
-from econode.exec.place.system_choice import SystemUse
-from econode.folders.scope import is_within
-from econode.formats.commands.manifest import Entry, Kind
-from econode.formats.commands.system_messages import (
+from econode.exec.folders.scope import is_within
+from econode.exec.formats.manifest import Entry, Kind
+from econode.exec.formats.system_messages import (
     LISTINGS_FOLDER,
     SYSTEM_PARTS_MAX,
     System,
     SystemPart,
 )
+from econode.exec.pack.environment import Environment, SystemFiles, make_files_part
+from econode.exec.path_names import join_few
+from econode.exec.place.staying_packages import vet_own_system
+from econode.exec.place.system_choice import SystemUse
+from econode.exec.system.barriers import find_closed_folder
+from econode.exec.system.listings import PartCache, Summary
+from econode.exec.system.parts import Part, PartKind, list_base_parts, list_root_links
+from econode.exec.system.reading import ListedPart
+from econode.exec.system.settings import choose_settings
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
-from econode.system.barriers import find_closed_folder
-from econode.system.listings import PartCache, Summary
-from econode.system.parts import Part, PartKind, list_base_parts, list_root_links
-from econode.system.reading import ListedPart
-from econode.system.settings import choose_settings
 from econode.text.wording import Text, flag
 
 _EARLY_CHECK_SECONDS = 5.0
@@ -150,7 +150,7 @@ class SystemBundle:
             self._renew(changed)
 
     def _renew(self, caches: list[PartCache]) -> None:
-        from econode.system.packages import Packages  # slow to import
+        from econode.exec.system.packages import Packages  # slow to import
 
         packages = Packages()
         for cache in caches:

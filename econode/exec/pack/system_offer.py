@@ -8,11 +8,11 @@ from econode.exec.display import format_bytes
 from econode.exec.path_names import list_few
 from econode.exec.place.auction import USUAL_BYTES_PER_SECOND
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS
+from econode.exec.system.listings import PartCache, Summary
+from econode.exec.system.packages import Packages
+from econode.exec.system.parts import Part, list_base_parts
+from econode.exec.system.settings import choose_settings
 from econode.schemas.commands import CommandBid
-from econode.system.listings import PartCache, Summary
-from econode.system.packages import Packages
-from econode.system.parts import Part, list_base_parts
-from econode.system.settings import choose_settings
 from econode.text.quantities import format_count
 from econode.text.wording import Message, Text, flag
 

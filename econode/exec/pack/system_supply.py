@@ -11,12 +11,10 @@ from typing import NamedTuple
 
 from econode.exec import transfer
 from econode.exec.display import Display, Meter, format_bytes
-from econode.exec.link import Seller
-from econode.exec.pack.environment import SystemFiles
-from econode.formats.commands import messages
-from econode.formats.commands.manifest import count_bytes
-from econode.formats.commands.messages import BATCH_BYTES, Done
-from econode.formats.commands.system_messages import (
+from econode.exec.formats import messages
+from econode.exec.formats.manifest import count_bytes
+from econode.exec.formats.messages import BATCH_BYTES, Done
+from econode.exec.formats.system_messages import (
     BLOCK_BYTES,
     READS_AT_ONCE,
     AwaitReads,
@@ -28,9 +26,11 @@ from econode.formats.commands.system_messages import (
     Supply,
     SystemPart,
 )
-from econode.pool.termination import start_thread
+from econode.exec.link import Seller
+from econode.exec.pack.environment import SystemFiles
+from econode.exec.system.reading import ServedPart
+from econode.functions.termination import start_thread
 from econode.problem import Problem
-from econode.system.reading import ServedPart
 
 _ROUNDS_MAX = 4
 """A seller that restarts loses the files that it had in part, so a few rounds may be needed."""

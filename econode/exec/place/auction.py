@@ -10,7 +10,7 @@ from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
 from econode.exec.place.award import Demand, Offer
-from econode.pool.termination import start_thread
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name

@@ -5,13 +5,13 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from econode.exec.describe.options import Options
+from econode.exec.folders.sending.consent import Consent
+from econode.exec.formats.messages import Done
+from econode.exec.formats.queue_messages import NO_BID
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.place.system_answers import Advice
 from econode.exec.place.system_choice import SystemUse
-from econode.folders.consent import Consent
-from econode.formats.commands.messages import Done
-from econode.formats.commands.queue_messages import NO_BID
 from econode.project.target import Target
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import render_duration

@@ -6,9 +6,11 @@ from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from econode.environments.captured import Captured
-from econode.environments.program_packages import find_toolchain
 from econode.exec.describe.packages import Packages
+from econode.exec.environments.captured import Captured
+from econode.exec.environments.conda.program_packages import find_toolchain
+from econode.exec.folders.scope import ExtraKind
+from econode.exec.formats.messages import Probe, RefusalCause
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller, SellerFailed
 from econode.exec.place.candidates import Candidate, make_advice
@@ -22,8 +24,6 @@ from econode.exec.place.vetting import (
     vet_room,
     vet_seller,
 )
-from econode.folders.scope import ExtraKind
-from econode.formats.commands.messages import Probe, RefusalCause
 from econode.machine.platforms import read_glibc
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid

@@ -8,10 +8,10 @@ from collections import defaultdict
 
 import msgspec
 
+from econode.exec.folders.history import History
+from econode.exec.formats import messages
+from econode.exec.formats.messages import Done, Probe
 from econode.exec.link import Link, Seller, Sent
-from econode.folders.history import History
-from econode.formats.commands import messages
-from econode.formats.commands.messages import Done, Probe
 
 PROBES_TOPIC = "probes"
 """Has for each value of `--on` the last seller, and the requests that probed it."""

@@ -3,7 +3,11 @@
 import os
 from collections.abc import Sequence
 
-from econode.environments.program_packages import explain_missing, find_toolchain, suggest_option
+from econode.exec.environments.conda.program_packages import (
+    explain_missing,
+    find_toolchain,
+    suggest_option,
+)
 from econode.problem import Problem
 from econode.text.wording import Text, flag, join
 

@@ -2,10 +2,10 @@
 
 import os
 
+from econode.exec.folders.receiving.held import HeldResults
+from econode.exec.folders.scope import is_within
+from econode.exec.formats.manifest import list_parents
 from econode.exec.job import OpenJob
-from econode.folders.held import HeldResults
-from econode.folders.scope import is_within
-from econode.formats.commands.manifest import list_parents
 from econode.project.filtering import is_environment
 
 _ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}

@@ -4,11 +4,11 @@ import os
 from collections.abc import Callable, Collection, Sequence
 
 from econode.exec.display import Display
+from econode.exec.folders.sending.consent import Consent
 from econode.exec.path_names import join_few
 from econode.exec.place.candidates import Candidate, make_advice
-from econode.folders.consent import Consent
+from econode.exec.system.own_packages import Library
 from econode.problem import Problem
-from econode.system.own_packages import Library
 from econode.text.wording import flag, join
 
 

@@ -12,7 +12,7 @@ from typing import NamedTuple
 
 import msgspec
 
-from econode.folders.history import History
+from econode.exec.folders.history import History
 from econode.text.wording import Text, flag
 
 BASE = b"/"

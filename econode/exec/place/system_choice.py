@@ -8,22 +8,22 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
-from econode.environments.choosing import Choice, choose, find_program
+from econode.exec.environments.choosing import Choice, choose, find_program
+from econode.exec.formats.messages import Done
+from econode.exec.formats.revisions import REVISION_OF_OWN_FOLDERS
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers, record_answer
 from econode.exec.place.vetting import Objection, explain_whole_system
-from econode.formats.commands.messages import Done
-from econode.formats.commands.revisions import REVISION_OF_OWN_FOLDERS
+from econode.exec.system.own_packages import Library, find_libraries
 from econode.machine.platforms import MACHINE
 from econode.project.filtering import is_environment
 from econode.schemas.commands import CommandBid
-from econode.system.own_packages import Library, find_libraries
 from econode.text.wording import Text, flag
 
 if TYPE_CHECKING:
-    from econode.system.installations import Installations
-    from econode.system.parts import Part
+    from econode.exec.system.installations import Installations
+    from econode.exec.system.parts import Part
 
 
 @dataclass
@@ -84,7 +84,7 @@ class SystemChooser:
 
     @cached_property
     def installations(self) -> "Installations":
-        from econode.system.installations import Installations  # most commands need none
+        from econode.exec.system.installations import Installations  # most commands need none
 
         return Installations(self._variables, self._root, self.libraries)
 
@@ -162,7 +162,7 @@ class SystemChooser:
             path = b""
         if use is None:  # this is only about advice, which must not cost each command a search
             return b"/shims/" not in path
-        from econode.system.installations import is_covered
+        from econode.exec.system.installations import is_covered
 
         if path:
             self.installations.add_program(path)
@@ -187,7 +187,7 @@ class SystemChooser:
 
     def _is_plain_script(self) -> bool:
         """Whether the command is a script of Python's standard library, which runs anywhere."""
-        from econode.environments.script_imports import Need, find_need
+        from econode.exec.environments.script_imports import Need, find_need
 
         program, *arguments = self._options.argv
         if (choice := self._choose_environment(program, arguments)) is None:

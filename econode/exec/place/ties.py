@@ -6,11 +6,11 @@ A scan has to wait for that choice, so the project's size is that of an earlier 
 import os
 from functools import partial
 
+from econode.exec.folders.history import History, locate_history
+from econode.exec.folders.receiving.held import HeldResults
 from econode.exec.job import OpenJob, get_token
 from econode.exec.link import Link
 from econode.exec.place.auction import Ties
-from econode.folders.held import HeldResults
-from econode.folders.history import History, locate_history
 
 _SIZE_TOPIC = "size"
 _SIZE_STEP_BYTES = 1 << 20

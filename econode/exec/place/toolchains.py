@@ -4,14 +4,14 @@ import os
 import re
 from contextlib import closing, suppress
 
-from econode.environments.conda_solving import describe_tools
-from econode.environments.program_packages import Toolchain, read_home_version
 from econode.errors import Error
 from econode.exec.display import YES
+from econode.exec.environments.conda.conda_solving import describe_tools
+from econode.exec.environments.conda.program_packages import Toolchain, read_home_version
+from econode.exec.folders.history import History
+from econode.exec.folders.sending.consent import Consent
 from econode.exec.job import OpenJob
 from econode.exec.place.candidates import Candidate
-from econode.folders.consent import Consent
-from econode.folders.history import History
 from econode.problem import Problem
 from econode.project.target import Target
 from econode.text.wording import flag

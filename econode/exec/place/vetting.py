@@ -6,8 +6,8 @@ from typing import NamedTuple
 
 from econode.exec.describe.options import Options
 from econode.exec.display import format_bytes
-from econode.formats.commands.messages import Done
-from econode.formats.commands.revisions import REVISION_MIN, REVISION_OF_OWN_FOLDERS, TOO_OLD
+from econode.exec.formats.messages import Done
+from econode.exec.formats.revisions import REVISION_MIN, REVISION_OF_OWN_FOLDERS, TOO_OLD
 from econode.machine.platforms import MACHINE
 from econode.problem import Problem
 from econode.project.ignoring import IGNORE_FILE
@@ -57,7 +57,7 @@ def vet_driver(terms: Done, description: bytes) -> Objection | None:
     """Whether the described packages could not use the seller's GPU."""
     if terms.cuda is None or not description:
         return None
-    from econode.environments.cuda_needs import explain_cuda_mismatch  # slow to import
+    from econode.exec.environments.cuda_needs import explain_cuda_mismatch  # slow to import
 
     if (mismatch := explain_cuda_mismatch(description, terms.cuda)) is None:
         return None

@@ -3,10 +3,10 @@
 from collections.abc import Callable, Sequence
 
 from econode.exec import routes
+from econode.exec.folders.baseline import note_unfetched
 from econode.exec.job import OpenJob
 from econode.exec.pack.parcel import Parcel
 from econode.exec.place.candidates import make_advice
-from econode.folders.baseline import note_unfetched
 from econode.problem import Problem
 from econode.text.quantities import DAY_MS, format_count
 

@@ -11,14 +11,14 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from queue import SimpleQueue
 
+from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.chunking import batch_keys
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.staging import Places, Staging, locate_chunks
+from econode.exec.formats.manifest import count_bytes, split_keys
+from econode.exec.formats.messages import Piece
 from econode.exec.link import Seller
 from econode.exec.transfer import download_batches
-from econode.folders.baseline import Baseline
-from econode.folders.chunking import batch_keys
-from econode.folders.project import Project
-from econode.folders.staging import Places, Staging, locate_chunks
-from econode.formats.commands.manifest import count_bytes, split_keys
-from econode.formats.commands.messages import Piece
 from econode.problem import InvalidBytes, Problem
 from econode.project.filtering import is_version_control
 
@@ -44,7 +44,7 @@ class EarlyDownload:
 
     def add_pieces(self, pieces: Sequence[Piece]) -> None:
         if self._thread is None:
-            from econode.folders.placing import name_placed_topic  # slow to import
+            from econode.exec.folders.receiving.placing import name_placed_topic  # slow to import
 
             self._fetched_before = set(self._project.history.read(name_placed_topic(self._job)))
             self._thread = threading.Thread(target=self._fetch, daemon=True)

@@ -14,15 +14,15 @@ from functools import partial
 import msgspec
 
 from econode.exec.display import shorten
+from econode.exec.folders.baseline import note_unfetched
+from econode.exec.formats.messages import Done, Interrupt, Outcome
+from econode.exec.formats.streams import MAIN_TERMINAL, Open
 from econode.exec.job import OpenJob
 from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
 from econode.exec.run.standard_input import forward_input
-from econode.folders.baseline import note_unfetched
-from econode.formats.commands.messages import Done, Interrupt, Outcome
-from econode.formats.commands.streams import MAIN_TERMINAL, Open
-from econode.pool.termination import start_thread
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 from econode.project.file_kinds import compile_patterns
 

@@ -12,15 +12,15 @@ from contextlib import contextmanager, suppress
 import msgspec
 
 from econode.exec.display import Display, Meter, format_bytes
+from econode.exec.folders.history import History
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END
 from econode.exec.pack.system_supply import Supplier, send_lacking
 from econode.exec.run.remote_command import RemoteCommand
-from econode.folders.history import History
-from econode.formats.commands.messages import OFFSET_PAST_LOG_END
-from econode.pool.termination import start_thread
+from econode.exec.system.listings import PartCache, Summary
+from econode.exec.system.parts import Part
+from econode.exec.system.reading import ListedPart
+from econode.functions.termination import start_thread
 from econode.problem import Problem
-from econode.system.listings import PartCache, Summary
-from econode.system.parts import Part
-from econode.system.reading import ListedPart
 from econode.text.wording import flag
 
 _TOPIC = "job late system"

@@ -7,11 +7,11 @@ from typing import Any, NamedTuple
 import msgspec
 
 from econode.exec.describe.options import Options
+from econode.exec.formats.messages import Done, Order
+from econode.exec.formats.queue_messages import NO_BID
+from econode.exec.formats.revisions import REVISION
+from econode.exec.formats.steps import WORKSPACE_ARGV
 from econode.exec.pack.environment import Environment
-from econode.formats.commands.messages import Done, Order
-from econode.formats.commands.queue_messages import NO_BID
-from econode.formats.commands.revisions import REVISION
-from econode.formats.commands.steps import WORKSPACE_ARGV
 from econode.machine.machine_size import count_cores
 from econode.schemas.commands import CommandBid
 

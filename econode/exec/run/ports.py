@@ -7,11 +7,11 @@ from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 
 from econode.exec.describe.forms import PortPair
+from econode.exec.formats.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
 from econode.exec.link import Seller
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
-from econode.formats.commands.streams import SEGMENT_BYTES_MAX, STREAMS_MAX, Open
+from econode.functions.termination import start_thread
 from econode.machine.local_peers import is_own_connection
-from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.text.wording import flag
 

@@ -7,6 +7,9 @@ import msgspec
 
 from econode.exec import transfer
 from econode.exec.describe.option import Interface
+from econode.exec.folders.baseline import note_attendant, note_mcp_job
+from econode.exec.folders.project import FileChanged
+from econode.exec.formats.messages import Order
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Parcel
@@ -14,9 +17,6 @@ from econode.exec.run import standard_input
 from econode.exec.run.orders import count_cores_to_buy
 from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.folders.baseline import note_attendant, note_mcp_job
-from econode.folders.project import FileChanged
-from econode.formats.commands.messages import Order
 
 _SCANS_MAX = 3
 
@@ -66,7 +66,7 @@ def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
     if options.interface is Interface.MCP:
         note_mcp_job(shipment.project.history, job.short_id)
     if order.idle_s:
-        from econode.folders.workspace_files import note_workspace
+        from econode.exec.folders.workspace_files import note_workspace
 
         note_workspace(shipment, job.short_id)
     command = RemoteCommand(candidate.seller)

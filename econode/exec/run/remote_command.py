@@ -12,10 +12,9 @@ from econode.errors import Error
 from econode.exec import transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.exec.link import Seller, SellerFailed
-from econode.formats.commands import messages
-from econode.formats.commands.manifest import Entry, count_bytes, make_key
-from econode.formats.commands.messages import (
+from econode.exec.formats import messages
+from econode.exec.formats.manifest import Entry, count_bytes, make_key
+from econode.exec.formats.messages import (
     Collect,
     Collected,
     Done,
@@ -27,14 +26,15 @@ from econode.formats.commands.messages import (
     Poll,
     Progress,
 )
-from econode.formats.commands.steps import CloseOutput, Signal
+from econode.exec.formats.steps import CloseOutput, Signal
+from econode.exec.link import Seller, SellerFailed
 from econode.formats.direct_packs import MS_MAX, RUN_TERMS, Head, encode_input
-from econode.pool.remote.line import Ending
+from econode.functions.remote.line import Ending
 from econode.problem import Problem
 
 if TYPE_CHECKING:
-    from econode.folders.delivery import Delivery
-    from econode.folders.placing import Report
+    from econode.exec.folders.receiving.delivery import Delivery
+    from econode.exec.folders.receiving.placing import Report
 
 _FIRST_HOLD_MS = 600_000
 """The run time for which credits are reserved at first."""
@@ -176,7 +176,7 @@ class RemoteCommand:
         self, outcome: Outcome | None, delivery: "Delivery", display: Display | None
     ) -> "Report":
         """Deliver the command's changes; without an `outcome`, those so far. Raises OSError."""
-        from econode.folders.judging import RunEnd  # the delivery has imported it
+        from econode.exec.folders.receiving.judging import RunEnd  # the delivery has imported it
 
         end = RunEnd.RUNNING
         if outcome is not None:

@@ -1,4 +1,4 @@
-"""The buyer's end of a run's stream (`econode.formats.commands.streams`). It outlasts outages."""
+"""The buyer's end of a run's stream (`econode.exec.formats.streams`). It outlasts outages."""
 
 import secrets
 import threading
@@ -8,11 +8,11 @@ from itertools import count
 from queue import SimpleQueue
 from typing import TypeVar
 
+from econode.exec.formats import messages
+from econode.exec.formats.messages import Done
+from econode.exec.formats.streams import WINDOW, Close, Open, Read, Segment, Size, Write
 from econode.exec.link import Seller, Sent
-from econode.formats.commands import messages
-from econode.formats.commands.messages import Done
-from econode.formats.commands.streams import WINDOW, Close, Open, Read, Segment, Size, Write
-from econode.pool.termination import start_thread
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 
 _T = TypeVar("_T", Done, Segment)

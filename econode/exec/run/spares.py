@@ -5,6 +5,8 @@ from contextlib import suppress
 from econode.exec import routes, transfer
 from econode.exec.describe.options import Options
 from econode.exec.display import format_bytes
+from econode.exec.formats import messages
+from econode.exec.formats.manifest import count_bytes
 from econode.exec.job import OpenJob
 from econode.exec.pack.environment import SNAPSHOT_BYTES_MAX
 from econode.exec.pack.packer import Packer
@@ -13,8 +15,6 @@ from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.run.purchase import Upload, order_upload
-from econode.formats.commands import messages
-from econode.formats.commands.manifest import count_bytes
 from econode.problem import Problem
 from econode.schemas.starts import Spare, StartPlan
 

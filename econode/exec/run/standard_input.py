@@ -7,9 +7,9 @@ import threading
 import time
 from contextlib import suppress
 
+from econode.exec.formats.messages import BATCH_BYTES, Done, Input
 from econode.exec.job import OpenJob
 from econode.exec.run.remote_command import RemoteCommand
-from econode.formats.commands.messages import BATCH_BYTES, Done, Input
 
 _PIPE_SECONDS = 1.0
 _GATHER_SECONDS = 0.002

@@ -16,10 +16,10 @@ from queue import SimpleQueue
 from typing import Any
 
 from econode.exec.display import Display
+from econode.exec.formats.messages import STDOUT
+from econode.exec.formats.streams import Size
 from econode.exec.run.remote_stream import RemoteStream
-from econode.formats.commands.messages import STDOUT
-from econode.formats.commands.streams import Size
-from econode.pool.termination import start_thread
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 from econode.text.terminal import ScreenFilter
 

@@ -21,16 +21,16 @@ from typing import IO
 from msgspec.structs import replace
 
 from econode.exec import routes, transfer
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import Entry
+from econode.exec.formats.messages import BATCH_BYTES, STDERR, STDOUT, Outcome
 from econode.exec.link import SellerFailed
 from econode.exec.sweeps.notes import explain_failure
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.resumption import Recorder
 from econode.exec.sweeps.run_records import stamp
 from econode.exec.sweeps.sweep import PackedSweep
-from econode.folders.placing import Report
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import Entry
-from econode.formats.commands.messages import BATCH_BYTES, STDERR, STDOUT, Outcome
 from econode.problem import Problem
 from econode.schemas.sweeps import (
     PlaceDuties,

@@ -11,6 +11,10 @@ import msgspec
 
 from econode.exec.deliver.reporter import has_failed, make_reporter
 from econode.exec.display import describe_cost
+from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.receiving.accepting import Acceptance
+from econode.exec.folders.receiving.outdated import OutdatedFiles
+from econode.exec.folders.receiving.placing import Report
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
 from econode.exec.path_names import PathNames
@@ -24,10 +28,6 @@ from econode.exec.sweeps.run_records import Present, list_baseline, list_changed
 from econode.exec.sweeps.scout import Scout
 from econode.exec.sweeps.seller_places import Crew
 from econode.exec.sweeps.sweep import Sweep, interrupt_on_termination
-from econode.folders.accepting import Acceptance
-from econode.folders.baseline import Baseline
-from econode.folders.outdated import OutdatedFiles
-from econode.folders.placing import Report
 from econode.problem import Problem
 from econode.text.quantities import format_count
 from econode.text.wording import Text, flag

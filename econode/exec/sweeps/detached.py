@@ -10,6 +10,11 @@ from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 
 from econode.exec import routes, transfer
+from econode.exec.folders.project import FileChanged
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import Entry, count_bytes
+from econode.exec.formats.queue_messages import WAITING_MAX, ListQueue, QueueListing
+from econode.exec.formats.sweep_rules import deal
 from econode.exec.inputs.inherited import describe_source
 from econode.exec.pack.packer import Packer
 from econode.exec.place.candidates import Candidate, announce_limits
@@ -26,11 +31,6 @@ from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.resumption import name_source
 from econode.exec.sweeps.sweep import PackedSweep, Sweep, await_array, interrupt_on_termination
-from econode.folders.project import FileChanged
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import Entry, count_bytes
-from econode.formats.commands.queue_messages import WAITING_MAX, ListQueue, QueueListing
-from econode.formats.commands.sweep_rules import deal
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.schemas.commands import CommandBid

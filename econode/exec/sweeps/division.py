@@ -5,8 +5,8 @@ import re
 from collections import ChainMap, defaultdict
 from collections.abc import Collection, Mapping, Sequence
 
-from econode.folders.shipment import Shipment
-from econode.formats.commands.manifest import Entry, Kind, count_bytes, list_parents
+from econode.exec.folders.sending.shipment import Shipment
+from econode.exec.formats.manifest import Entry, Kind, count_bytes, list_parents
 
 COMMON_INPUT_BYTES_MAX = 16_000_000
 COMMON_INPUT_FILES_MAX = 1_000

@@ -7,12 +7,12 @@ from dataclasses import dataclass
 
 from econode.exec import routes
 from econode.exec.deliver.job_end import await_end
+from econode.exec.formats import messages
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END, Outcome
 from econode.exec.link import Link
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS
 from econode.exec.sweeps.notes import NotedInput
 from econode.exec.sweeps.results import poll_part
-from econode.formats.commands import messages
-from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Outcome
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.schemas.sweeps import SweepPart

@@ -6,12 +6,12 @@ import msgspec
 
 from econode.exec import routes
 from econode.exec.display import shorten
+from econode.exec.folders.baseline import load_baseline
+from econode.exec.folders.history import History
+from econode.exec.folders.receiving.placing import Report
 from econode.exec.link import Link
 from econode.exec.sweeps.resume_log import make_items
 from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
-from econode.folders.baseline import load_baseline
-from econode.folders.history import History
-from econode.folders.placing import Report
 from econode.problem import Problem
 from econode.project.policy import Hold
 from econode.schemas.starts import InputSource

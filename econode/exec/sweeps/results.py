@@ -14,6 +14,14 @@ import msgspec
 
 from econode.exec import routes
 from econode.exec.display import describe_cost, shorten
+from econode.exec.folders.baseline import note_delivered
+from econode.exec.folders.inheriting import load_start, note_left
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.judging import Run
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.formats import messages
+from econode.exec.formats.messages import OFFSET_PAST_LOG_END, Done, Outcome, Poll, Progress
 from econode.exec.link import Link, Seller
 from econode.exec.routes import SHOW
 from econode.exec.run.remote_command import (
@@ -30,14 +38,6 @@ from econode.exec.sweeps.notes import (
 from econode.exec.sweeps.resume_log import ResumeLog
 from econode.exec.sweeps.resumption import Recorder
 from econode.exec.sweeps.run_records import list_baseline
-from econode.folders.baseline import note_delivered
-from econode.folders.delivery import Delivery
-from econode.folders.inheriting import load_start, note_left
-from econode.folders.judging import Run
-from econode.folders.placing import Report
-from econode.folders.project import Project
-from econode.formats.commands import messages
-from econode.formats.commands.messages import OFFSET_PAST_LOG_END, Done, Outcome, Poll, Progress
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 from econode.schemas.sweeps import SweepPart, SweepReceipt

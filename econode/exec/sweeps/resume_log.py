@@ -11,8 +11,8 @@ import msgspec
 
 from econode.exec.describe.options import Options
 from econode.exec.display import shorten
+from econode.exec.folders.history import History
 from econode.exec.sweeps.run_records import RunRecord, SweepStart, stamp
-from econode.folders.history import History
 
 _DETACHED_KEY = b"detached"
 _FETCHED_KEY = b"fetched"

@@ -10,6 +10,10 @@ import msgspec
 
 from econode.exec.describe.options import Options
 from econode.exec.display import Display, shorten
+from econode.exec.folders.inheriting import find_successor
+from econode.exec.folders.local_tree import fingerprint
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving.placing import Report
 from econode.exec.path_names import PathNames
 from econode.exec.sweeps.notes import OWN_NAMES, load_failures, load_notes
 from econode.exec.sweeps.resume_log import Item, ResumeLog
@@ -22,10 +26,6 @@ from econode.exec.sweeps.run_records import (
     SweepStart,
     make_record,
 )
-from econode.folders.inheriting import find_successor
-from econode.folders.local_tree import fingerprint
-from econode.folders.placing import Report
-from econode.folders.project import Project
 from econode.problem import Problem
 from econode.project.file_kinds import has_source_suffix
 from econode.text.quantities import format_count

@@ -14,15 +14,15 @@ from functools import cached_property
 
 import msgspec
 
-from econode.folders import appending
-from econode.folders.baseline import Baseline
-from econode.folders.held import HeldResults
-from econode.folders.local_tree import LocalTree, fingerprint
-from econode.folders.placing import Report
-from econode.folders.project import Project
-from econode.folders.scanning import scan_project
-from econode.folders.scope import ExtraKind, Scope, is_within
-from econode.formats.commands.manifest import Entry, Kind, list_parents
+from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.local_tree import LocalTree, fingerprint
+from econode.exec.folders.project import Project
+from econode.exec.folders.receiving import appending
+from econode.exec.folders.receiving.held import HeldResults
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.scope import ExtraKind, Scope, is_within
+from econode.exec.folders.sending.scanning import scan_project
+from econode.exec.formats.manifest import Entry, Kind, list_parents
 from econode.project.file_kinds import has_source_suffix
 
 _SEPARATORS = re.compile(r"""[\s=,;:<>|&()`]+""")

@@ -8,6 +8,7 @@ from functools import partial
 from math import inf
 
 from econode.exec import transfer
+from econode.exec.folders.project import FileChanged
 from econode.exec.pack.parcel import Parcel
 from econode.exec.place.auction import Ties
 from econode.exec.place.candidates import announce_limits
@@ -18,7 +19,6 @@ from econode.exec.sweeps.seller_places import (
     SellerPlace,
     SentFiles,
 )
-from econode.folders.project import FileChanged
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.text.wording import flag

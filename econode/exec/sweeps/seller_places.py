@@ -11,6 +11,12 @@ from typing import TYPE_CHECKING
 import msgspec
 
 from econode.exec import transfer
+from econode.exec.folders.receiving.delivery import Delivery
+from econode.exec.folders.receiving.judging import Run
+from econode.exec.formats.manifest import Entry, count_bytes
+from econode.exec.formats.messages import Done, Outcome, PhaseKind, Progress
+from econode.exec.formats.queue_messages import Add, Member
+from econode.exec.formats.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
 from econode.exec.link import Seller
 from econode.exec.pack.packer import Packer
 from econode.exec.pack.parcel import Parcel
@@ -19,12 +25,6 @@ from econode.exec.sweeps.attendance import Attendance, HomePlace, Output, Place,
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep, await_array
-from econode.folders.delivery import Delivery
-from econode.folders.judging import Run
-from econode.formats.commands.manifest import Entry, count_bytes
-from econode.formats.commands.messages import Done, Outcome, PhaseKind, Progress
-from econode.formats.commands.queue_messages import Add, Member
-from econode.formats.commands.sweep_rules import ATTENDED_UNREACHABLE_SECONDS_MIN, UNREACHABLE
 from econode.problem import Problem
 from econode.schemas.sweeps import SweepRun
 

@@ -14,6 +14,14 @@ from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.describe.variables import Variables, read_terms
+from econode.exec.folders.baseline import NO_RUNS, Baseline
+from econode.exec.folders.history import EMPTY_TOPIC
+from econode.exec.folders.inheriting import list_followers
+from econode.exec.folders.project import Project
+from econode.exec.folders.scope import is_within
+from econode.exec.formats.manifest import Entry
+from econode.exec.formats.messages import Done
+from econode.exec.formats.queue_messages import Add
 from econode.exec.inputs.confinement import read_checked
 from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
@@ -36,14 +44,6 @@ from econode.exec.sweeps.resumption import (
     settle_edits,
 )
 from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
-from econode.folders.baseline import NO_RUNS, Baseline
-from econode.folders.history import EMPTY_TOPIC
-from econode.folders.inheriting import list_followers
-from econode.folders.project import Project
-from econode.folders.scope import is_within
-from econode.formats.commands.manifest import Entry
-from econode.formats.commands.messages import Done
-from econode.formats.commands.queue_messages import Add
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid
 from econode.schemas.starts import InputSource

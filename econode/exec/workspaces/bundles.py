@@ -11,13 +11,13 @@ from collections.abc import Callable, Iterator, Sequence
 from typing import IO
 
 from econode.exec.display import Display
+from econode.exec.folders.baseline import load_baseline, name_bundled_topic
+from econode.exec.folders.git.sent_repositories import digest_references
+from econode.exec.folders.receiving.held import HeldResults
+from econode.exec.folders.workspace_files import WorkspaceFiles
+from econode.exec.formats.manifest import Entry
+from econode.exec.formats.messages import STDOUT
 from econode.exec.path_names import PathNames
-from econode.folders.baseline import load_baseline, name_bundled_topic
-from econode.folders.held import HeldResults
-from econode.folders.sent_repositories import digest_references
-from econode.folders.workspace_files import WorkspaceFiles
-from econode.formats.commands.manifest import Entry
-from econode.formats.commands.messages import STDOUT
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
 from econode.project.writing import PARTIAL_PREFIX

@@ -8,6 +8,10 @@ from functools import partial
 from econode.exec.deliver.earlier_command import find_project, find_running
 from econode.exec.describe.option import Interface
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.folders.baseline import is_mcp_job, is_workspace
+from econode.exec.folders.workspace_files import WorkspaceFiles
+from econode.exec.formats.steps import INPUT_BYTES_MAX
+from econode.exec.formats.streams import Open
 from econode.exec.link import Link
 from econode.exec.routes import SHOW
 from econode.exec.run.remote_command import (
@@ -16,10 +20,6 @@ from econode.exec.run.remote_command import (
 from econode.exec.run.remote_stream import RemoteStream, make_stream_number
 from econode.exec.workspaces.step import Step, StepOptions, run_attended
 from econode.exec.workspaces.step_variables import choose_for_step, find_terms
-from econode.folders.baseline import is_mcp_job, is_workspace
-from econode.folders.workspace_files import WorkspaceFiles
-from econode.formats.commands.steps import INPUT_BYTES_MAX
-from econode.formats.commands.streams import Open
 from econode.problem import Problem
 from econode.schemas.jobs import JobShown
 

@@ -12,12 +12,12 @@ from dataclasses import dataclass
 
 import msgspec
 
-from econode.folders.commit_facts import UnknownCommit, read_author
-from econode.folders.history import History
-from econode.folders.repository import TrackedPaths
-from econode.folders.scope import is_within
-from econode.folders.sent_repositories import is_sent, split_path
-from econode.folders.workspace_files import Edits, WorkspaceFiles
+from econode.exec.folders.git.commit_facts import UnknownCommit, read_author
+from econode.exec.folders.git.sent_repositories import is_sent, split_path
+from econode.exec.folders.history import History
+from econode.exec.folders.scope import is_within
+from econode.exec.folders.workspace_files import Edits, WorkspaceFiles
+from econode.project.repository import TrackedPaths
 
 _KEY = b"git setup"
 _ANONYMOUS = b"Econode workspace", b"workspace@econode.invalid"

@@ -2,10 +2,10 @@
 
 from collections.abc import Collection, Iterator
 
+from econode.exec.folders.reconciling import is_changed, list_replaced
+from econode.exec.folders.workspace_files import Displaced, Edits
+from econode.exec.formats.manifest import Kind, list_parents
 from econode.exec.path_names import PathNames
-from econode.folders.reconciling import is_changed, list_replaced
-from econode.folders.workspace_files import Displaced, Edits
-from econode.formats.commands.manifest import Kind, list_parents
 from econode.project.filtering import RESULTS_FOLDER, Omission
 from econode.text.wording import Text
 

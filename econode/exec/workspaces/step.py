@@ -17,27 +17,27 @@ from econode.exec import transfer
 from econode.exec.deliver.earlier_command import explain_end
 from econode.exec.deliver.reporter import Reporter
 from econode.exec.display import Display, shorten
-from econode.exec.link import Seller, SellerFailed
-from econode.exec.path_names import PathNames
-from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
-from econode.exec.workspaces.bundles import Bundler, Write
-from econode.exec.workspaces.git_setup import plan_setup
-from econode.exec.workspaces.remarks import describe_edits
-from econode.folders.chunking import cut_bytes
-from econode.folders.placing import Report
-from econode.folders.project import FileChanged
-from econode.folders.scope import is_within
-from econode.folders.workspace_files import Edits, WorkspaceEnded, WorkspaceFiles
-from econode.formats.commands import manifest, messages
-from econode.formats.commands.messages import ENCLOSED_BYTES_MAX, Done, RefusalCause
-from econode.formats.commands.steps import (
+from econode.exec.folders.chunking import cut_bytes
+from econode.exec.folders.project import FileChanged
+from econode.exec.folders.receiving.placing import Report
+from econode.exec.folders.scope import is_within
+from econode.exec.folders.workspace_files import Edits, WorkspaceEnded, WorkspaceFiles
+from econode.exec.formats import manifest, messages
+from econode.exec.formats.messages import ENCLOSED_BYTES_MAX, Done, RefusalCause
+from econode.exec.formats.steps import (
     INPUT_BYTES_MAX,
     FeedStep,
     PollStep,
     StartStep,
     StepProgress,
 )
-from econode.pool.termination import start_thread
+from econode.exec.link import Seller, SellerFailed
+from econode.exec.path_names import PathNames
+from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
+from econode.exec.workspaces.bundles import Bundler, Write
+from econode.exec.workspaces.git_setup import plan_setup
+from econode.exec.workspaces.remarks import describe_edits
+from econode.functions.termination import start_thread
 from econode.problem import Problem
 
 _ATTEMPTS_MAX = 4

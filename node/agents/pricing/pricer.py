@@ -4,7 +4,7 @@ import logging
 
 import trio
 
-from econode.selling.pricing import JobToPrice
+from econode.agents.pricing import JobToPrice
 from node.agents.pricing.sources import NoPrice, Source
 from node.home.capability import CapabilitySpec
 from node.logger.lines import about

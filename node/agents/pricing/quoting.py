@@ -9,15 +9,15 @@ from dataclasses import replace
 
 import trio
 
-from node.agents.offers import Offers
+from node.agents.capabilities import Offers
 from node.agents.pricing.pricer import Pricer
 from node.agents.supply import read_seller
+from node.agents.work.limits import read_limits
 from node.machine.beat import read_trio_ms
 from node.place import NodeContext
-from node.work.limits import read_limits
 from protocols.agents.own_prices import SALES_MAX
-from protocols.agents.quotes import CEILING_MIN
 from protocols.agents.strategies import Cost, compute_ask
+from protocols.tasks.quotes import CEILING_MIN
 
 ROUND_SECONDS = 1.0
 """The least time between two standing prices of one capability."""

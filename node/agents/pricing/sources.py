@@ -11,15 +11,15 @@ import msgspec
 import trio
 
 import node
-from econode.selling import worker
-from econode.selling.calling import RunFailed
-from econode.selling.pricing import JobToPrice
-from econode.selling.serving import PRICE_PATH
+from econode.agents import worker
+from econode.agents.calling import RunFailed
+from econode.agents.pricing import JobToPrice
+from econode.agents.serving import PRICE_PATH
 from identity.schema import U63
+from node.agents.work.limits import Limits
+from node.agents.work.services import call_service
+from node.agents.work.worker_process import WorkerEnded, WorkerProcess
 from node.home.folder import SCRATCH_NAME
-from node.work.limits import Limits
-from node.work.services import call_service
-from node.work.worker_process import WorkerEnded, WorkerProcess
 
 REPLY_BYTES_MAX = 16_384
 LOAD_SECONDS_MAX = 60.0

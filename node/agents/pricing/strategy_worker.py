@@ -6,7 +6,7 @@ from functools import cache
 from pkgutil import resolve_name
 from typing import Any
 
-from econode.selling.pricing import JobToPrice, make_price_reply, read_job
+from econode.agents.pricing import JobToPrice, make_price_reply, read_job
 from protocols.agents.strategies import ONE_LOT, Decision, View, Worth, get_price
 
 

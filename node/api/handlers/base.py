@@ -7,7 +7,7 @@ from typing import Any
 from node.api.contract import AddRoute
 from node.api.event_stream import OpenStream
 from node.api.node_service import NodeService
-from node.light.following import refuse_light
+from node.ledger.light.following import refuse_light
 from node.routes.route import Light, Route
 
 Handler = Callable[..., Awaitable[Any]]

@@ -9,7 +9,7 @@ from node.api.bodies import answer
 from node.api.checks import CommitteeName, Position, invalid
 from node.api.feeds import TOPICS, Start, Topic, feed_topics, parse_event_id
 from node.api.handlers.base import Handlers, handles
-from node.light.following import refuse_light
+from node.ledger.light.following import refuse_light
 from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE

@@ -11,8 +11,8 @@ from node.api.bodies import answer, parse
 from node.api.checks import PAGE_MAX, CommitteeName, Cursor, Limit
 from node.api.handlers.base import Handlers, handles
 from node.api.idempotency import qualify_key
-from node.consensus.waiters import is_waiting
 from node.pages import cut_page
+from node.pbft.waiters import is_waiting
 from node.routes import core as routes
 from node.schemas import service
 from protocols.genesis import MAIN_COMMITTEE

@@ -8,9 +8,9 @@ import typer
 
 from node.commands.common import HomeOption, hint, open_home
 from node.commands.reading import App
-from node.features.tasks.tasks.commands.verdicts import AMOUNT_MAX
 from node.machine.installation import check_extra
 from node.problem import Problem
+from node.tasks.commands.verdicts import AMOUNT_MAX
 from node.version import get_version
 
 if TYPE_CHECKING:

@@ -23,8 +23,8 @@ from node.machine.local_time import tell_day
 from node.text.shell import find_name
 
 if TYPE_CHECKING:
-    from node.features.models.models.schemas import Model
     from node.home.folder import NodeInfo
+    from node.models.schemas import Model
     from node.schemas.tokens import Token, TokenMade
 
 app = make_app("""Create and revoke API tokens.
@@ -137,8 +137,8 @@ def make_token(
 
 
 def _choose_model(home: HomeOption, name: str | None) -> Model:
-    from node.features.models.models import routes
-    from node.features.models.models.aliases import find_model
+    from node.models import routes
+    from node.models.aliases import find_model
 
     with open_client(home) as client:
         listed = client.call(routes.LIST).data

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING
 
 from node.commands.admin.home import close_to_group, make_files, put_genesis
 from node.commands.common import hint
-from node.features.joining.invitations.commands.join import enter, read_invitation
-from node.features.joining.invitations.commands.mine import check_mine
-from node.features.joining.invitations.commands.roles import name_after_machine
 from node.machine.interrupts import begin_service
+from node.membership.invitations.commands.join import enter, read_invitation
+from node.membership.invitations.commands.mine import check_mine
+from node.membership.invitations.commands.roles import name_after_machine
 
 if TYPE_CHECKING:
     from node.home.folder import Home
@@ -115,9 +115,9 @@ def _found_network(home: Home, text: str) -> None:
     """
     import trio
 
-    from node.features.joining.invitations.founding import Meeting, read_founders
     from node.home.addresses import is_websocket, list_dialable
     from node.home.config_file import load_config
+    from node.membership.invitations.founding import Meeting, read_founders
     from node.problem import Problem
 
     founders = read_founders(text)

@@ -277,10 +277,10 @@ def run_home(home: Home, config: Config, *, shows_log: bool = False) -> int:
     Logs go to standard error. A terminal gets only the lines that concern the owner, unless
     `shows_log` or the configuration asks for more.
     """
-    from node.links import leave_out_autotls
     from node.logger.file import keep_log
     from node.machine.memory import share_one_heap
     from node.machine.priority import enter_delegated_group
+    from node.network.links import leave_out_autotls
 
     try:
         enter_delegated_group()

@@ -93,8 +93,8 @@ async def _serve(
     from identity.keys import compute_peer_id
     from node.home.addresses import advise_publishing, describe_reach
     from node.home.interfaces import expand_wildcards
-    from node.links.relay import read_limits
-    from node.links.relay_server import serve_relay
+    from node.network.links.relay import read_limits
+    from node.network.links.relay_server import serve_relay
 
     limits = read_limits(config.relay)
     with trio.open_signal_receiver(signal.SIGINT, signal.SIGTERM) as signals:

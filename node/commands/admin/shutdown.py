@@ -8,7 +8,7 @@ from node.client.client import NodeClient
 from node.commands.asking import confirm
 from node.commands.common import hint
 from node.commands.queues import summarise_job
-from node.features.pooling.exec import routes
+from node.exec import routes
 from node.problem import Problem
 
 _RENEW_SECONDS = 1.0

@@ -5,8 +5,8 @@ from pathlib import Path
 from econode.schemas.peers import ReaderList, Reason
 from node.commands.common import hint, open_client, render_table, show
 from node.commands.naming import name_end
-from node.features.pooling.sharing import routes
 from node.problem import Problem
+from node.sharing import routes
 
 _REASONS: dict[Reason, str] = {
     "inviter": "it invited you",

@@ -227,8 +227,8 @@ def _show_peers(home: Path | None, json: bool) -> None:
 
     from node.commands.peers.agreements import render_readers
     from node.commands.peers.standings import render_markets, render_standings
-    from node.features.pooling.partners.routes import STANDINGS
-    from node.features.pooling.sharing.routes import TRUSTED
+    from node.monitoring.partners.routes import STANDINGS
+    from node.sharing.routes import TRUSTED
 
     with open_client(home) as client:
         listing = client.peers()
@@ -267,7 +267,7 @@ def _show_peers(home: Path | None, json: bool) -> None:
 
 def _show_records(forgiven: str | None, home: Path | None, json: bool) -> None:
     """Print the records of sellers, after forgiving the seller `forgiven`, if any."""
-    from node.features.tasks.forecasts import routes
+    from node.tasks.forecasts import routes
 
     with open_client(home) as client:
         if forgiven is None:

@@ -13,10 +13,10 @@ from node.commands.accounts import confirm_account, read_claims
 from node.commands.asking import confirm
 from node.commands.common import hint, open_client, render_table, shorten, show
 from node.commands.naming import get_noted_home
-from node.features.joining.machines import routes
-from node.features.joining.machines.schemas import OwnMachine, OwnMachines
 from node.home.known_names import find_account
 from node.home.names import read_names
+from node.membership.machines import routes
+from node.membership.machines.schemas import OwnMachine, OwnMachines
 from node.problem import Problem
 from node.routes.core import LEAVE
 

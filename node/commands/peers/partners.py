@@ -12,7 +12,7 @@ _ROLES = {"seller": "ran here", "buyer": "ran for you"}
 
 
 def show_usage(home: Path | None, as_json: bool) -> None:
-    from node.features.pooling.partners import routes
+    from node.monitoring.partners import routes
 
     with open_client(home) as client:
         usage = client.call_pages(routes.USAGE, "uses")
@@ -63,7 +63,7 @@ def store_sharing(home: Home, lists: dict[str, list[str]]) -> None:
 def reload_sharing(home: Home) -> None:
     """Have a running node apply config.toml's settings for sharing."""
     from node.commands.running import find_node
-    from node.features.pooling.sharing import routes
+    from node.sharing import routes
 
     if (client := find_node(home)) is not None:  # a stopped node reads it at its start
         with client:

@@ -24,7 +24,7 @@ from node.commands.reading import read_peer_part, resolve_peer
 from node.schemas.views import SNAPSHOTS_EXPLAINED_MAX, Explanation, Reputation, Score, ScorePeriod
 
 if TYPE_CHECKING:
-    from node.features.pooling.partners.schemas import Standing
+    from node.monitoring.partners.schemas import Standing
 
 TOP_MAX = 10_000
 PEER_CHARS = 16

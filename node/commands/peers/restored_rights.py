@@ -6,8 +6,8 @@ from node.commands.asking import confirm
 from node.commands.common import hint, open_home
 from node.commands.peers.partners import reload_sharing
 from node.commands.peers.rights import show_rights
-from node.features.pooling.sharing.unconfirmed import list_named_buyers
 from node.home.config_file import load_config
+from node.sharing.unconfirmed import list_named_buyers
 
 _RISK = (
     "These rights are from a backup. If you have taken any back since, first repeat that, by"

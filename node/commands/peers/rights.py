@@ -11,12 +11,12 @@ from econode.project.secret_folders import describe_secrets, is_in_key_folder
 from identity.keys import parse_peer_id
 from node.commands.common import hint, open_home, render_table, show
 from node.commands.peers.partners import check_other, store_sharing
-from node.features.joining.machines.file import read_machines
-from node.features.joining.machines.rights import apply_roster, list_other_machines
-from node.features.pooling.sharing.unconfirmed import NOTICE
 from node.home.config_file import load_config
 from node.home.config_sharing import FOLDER_NAME, GRANT_KEYS, Sharing
+from node.membership.machines.file import read_machines
+from node.membership.machines.rights import apply_roster, list_other_machines
 from node.problem import Problem
+from node.sharing.unconfirmed import NOTICE
 
 _EVERYONE = "*"
 _AVOIDED = "gets none of your work, until `econode peers --unavoid`"

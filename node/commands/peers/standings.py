@@ -7,7 +7,7 @@ from node.commands.common import render_table
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.features.pooling.partners.schemas import CapabilityMarket, MarketSeller, Standing
+    from node.monitoring.partners.schemas import CapabilityMarket, MarketSeller, Standing
     from node.schemas.views import Score
 
 _PPM = 1_000_000
@@ -15,7 +15,7 @@ _PPM = 1_000_000
 
 def fetch_standings(client: NodeClient, account: str | None = None) -> Sequence[Standing]:
     """The standings of all accounts, or of one. Raises Problem."""
-    from node.features.pooling.partners import routes
+    from node.monitoring.partners import routes
 
     return client.call(routes.STANDINGS, account=account).standings
 

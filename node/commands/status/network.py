@@ -19,7 +19,7 @@ from node.commands.common import (
 )
 from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
-from node.features.tasks.tasks.commands.wait_reasons import tell_halt
+from node.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
     from node.home.folder import Home

@@ -11,11 +11,11 @@ from node.commands.copying import complete_commands
 from node.commands.naming import name_peers_in
 from node.commands.queues import count_commands, summarise_job
 from node.commands.status.sharing_words import describe_state
-from node.features.pooling.exec.routes import QUEUES
-from node.features.pooling.partners import routes
-from node.features.pooling.partners.schemas import Pool, PoolMachine
-from node.features.tasks.jobs import routes as job_routes
+from node.exec.routes import QUEUES
+from node.monitoring.partners import routes
+from node.monitoring.partners.schemas import Pool, PoolMachine
 from node.schemas.service import Status
+from node.tasks.jobs import routes as job_routes
 
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3

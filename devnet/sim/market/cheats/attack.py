@@ -16,7 +16,7 @@ from crdt.facts.auctions import AuctionKind
 from devnet.sim.market.cheats.tasks import Honest
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras
-from protocols.economy.semantics import FIRST
+from protocols.ledger.semantics import FIRST
 
 Role = Literal["agent", "member", "requester", "spare", "stranger"]
 

@@ -65,7 +65,7 @@ from devnet.sim.market.cheats.work import WORK_ATTACKS
 from devnet.sim.market.parties.goods import KINDS
 from devnet.sim.market.parties.party import Party
 from devnet.sim.market.parties.plan import Extras
-from protocols.named_rules import SINCE
+from protocols.ledger.named_rules import SINCE
 
 SEALED: tuple[AuctionKind, ...] = ("vickrey", "first_price", "multi_unit")
 _SPARE: dict[Role, type[Party]] = {"spare": Idle}

@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING
 from crdt.facts.auctions import BundleBid
 from devnet.sim.market.cheats.tasks import Cheat
 from devnet.sim.market.parties.goods import LIMIT, Priced
-from protocols.economy.auction_model import AuctionView
-from protocols.economy.auctions.terms import SEALED_KINDS
-from protocols.economy.operations.auctions import PlaceBid, RevealAuctionBid
-from protocols.economy.operations.operation import AnyBody
+from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.auctions.terms import SEALED_KINDS
+from protocols.ledger.operations.auctions import PlaceBid, RevealAuctionBid
+from protocols.ledger.operations.operation import AnyBody
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

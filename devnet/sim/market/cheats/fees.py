@@ -11,9 +11,9 @@ from collections.abc import Callable
 import msgspec
 
 from devnet.sim.market.years import DAY_MS, NAMES, Said, Village
-from protocols.economy.operations.operation import JoinCommittee, LeaveCommittee, Transfer
-from protocols.economy.semantics import SUPPORTED
 from protocols.genesis import Parameters
+from protocols.ledger.operations.operation import JoinCommittee, LeaveCommittee, Transfer
+from protocols.ledger.semantics import SUPPORTED
 
 MEMBER, SYBIL = "m0", "x0"
 """The attacker's two accounts: a member that is the primary, and a second account."""

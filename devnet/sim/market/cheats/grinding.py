@@ -22,10 +22,10 @@ from msgspec.structs import replace
 from crdt.facts import Awarded, Fact, OfferedQuote
 from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
 from devnet.sim.market.parties.party import check_receipt
-from protocols.economy.model import Task
-from protocols.economy.operations.operation import AnyBody, Bond, Offer
-from protocols.economy.state import EconomyState
-from protocols.economy.tasks import room
+from protocols.ledger.model import Task
+from protocols.ledger.operations.operation import AnyBody, Bond, Offer
+from protocols.ledger.state import EconomyState
+from protocols.ledger.task_rules import room
 
 Lever = Literal["digest", "bond"]
 

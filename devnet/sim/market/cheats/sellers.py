@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING
 from devnet.sim.market.cheats.tasks import Cheat, LyingWorker
 from devnet.sim.market.parties import tuning
 from protocols.agents.strategies import Costs
-from protocols.economy.auction_model import AuctionView
-from protocols.economy.market_model import Variable
-from protocols.economy.model import Duty
-from protocols.economy.operations.auctions import CancelAuction, Deliver
 from protocols.genesis import PPM
+from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.market_model import Variable
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.auctions import CancelAuction, Deliver
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

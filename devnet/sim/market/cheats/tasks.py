@@ -16,8 +16,9 @@ from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
 from protocols.agents.plan import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
-from protocols.economy.model import Duty, TaskView
-from protocols.economy.operations.operation import (
+from protocols.genesis import PPM
+from protocols.ledger.model import Duty, TaskView
+from protocols.ledger.operations.operation import (
     AnyBody,
     BidCommitment,
     BidOpening,
@@ -30,8 +31,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
     Transfer,
 )
-from protocols.economy.tasks.outputs import DELIVERY_MS_MAX
-from protocols.genesis import PPM
+from protocols.ledger.task_rules.outputs import DELIVERY_MS_MAX
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

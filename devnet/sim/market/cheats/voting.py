@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder
 from devnet.sim.market.parties.voting import TERMS
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.votes import SealAnswers
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.votes import SealAnswers
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -32,7 +32,7 @@ from devnet.sim.market.referee.blame import STRIKES, UNFINED, Blame
 from devnet.sim.market.referee.fold import Breach, Job
 from devnet.sim.market.referee.referee import Referee
 from identity import cbor
-from protocols.economy.operations.samples import OpenSamples
+from protocols.ledger.operations.samples import OpenSamples
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

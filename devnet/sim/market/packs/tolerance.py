@@ -43,9 +43,9 @@ from devnet.sim.market.world import MarketWorld
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Output
 from protocols.agents.strategies import Costs
-from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
-from protocols.economy.tasks.tolerance import list_pending_checks
+from protocols.ledger.checking.tolerance import list_dissents
+from protocols.ledger.model import Duty, Task
+from protocols.ledger.task_rules.tolerance import list_pending_checks
 
 _PAID = "W4 checks pay"
 _RIGHT = b"right"

@@ -14,9 +14,10 @@ import msgspec
 
 from crdt.facts.auctions import AuctionKind, AuctionTerms, BundleBid, Direction, Lot, Pricing
 from protocols.auction.commit_reveal import compute_auction_commitment
-from protocols.economy.auction_model import AuctionView
-from protocols.economy.auctions.terms import SEALED_KINDS
-from protocols.economy.operations.auctions import (
+from protocols.genesis import PPM
+from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.auctions.terms import SEALED_KINDS
+from protocols.ledger.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
     CommitAuctionBid,
@@ -25,8 +26,7 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.genesis import PPM
+from protocols.ledger.operations.operation import AnyBody, Operation
 
 if TYPE_CHECKING:
     from devnet.sim.market.parties.party import Party

@@ -16,14 +16,14 @@ from crdt.facts import TaskTerms, Verification
 from devnet.sim.market.parties import voting
 from devnet.sim.market.parties.machine import OUT_OF_TIME
 from devnet.sim.market.parties.plan import JUDGING_SHARE, SEATS, Errand, make_input
-from protocols.agents.leases import choose_terms
 from protocols.agents.plan import Failure, Findings, Outcomes, Output
-from protocols.agents.quotes import Seller, Supply, add_check_fee
 from protocols.agents.strategies import Cost
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import AnyBody, Operation
-from protocols.economy.operations.tasks import AcceptWork
 from protocols.genesis import PPM
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import AnyBody, Operation
+from protocols.ledger.operations.tasks import AcceptWork
+from protocols.tasks.leases import choose_terms
+from protocols.tasks.quotes import Seller, Supply, add_check_fee
 
 if TYPE_CHECKING:
     from devnet.sim.market.parties.party import Party

@@ -33,12 +33,13 @@ from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, 
 from protocols.agents.spot import RunName, Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
 from protocols.agents.workload import Load
-from protocols.economy.auction_model import AuctionView
-from protocols.economy.market_model import Variable, find_right
-from protocols.economy.model import Duty
-from protocols.economy.operations.amendments import ConsentAmendment
-from protocols.economy.operations.auctions import CommitAuctionBid, Deliver, RevealAuctionBid
-from protocols.economy.operations.operation import (
+from protocols.genesis import PPM
+from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.market_model import Variable, find_right
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.amendments import ConsentAmendment
+from protocols.ledger.operations.auctions import CommitAuctionBid, Deliver, RevealAuctionBid
+from protocols.ledger.operations.operation import (
     AnyBody,
     Bond,
     CommitBids,
@@ -48,10 +49,9 @@ from protocols.economy.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
-from protocols.economy.operations.tasks import Heartbeat
-from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
-from protocols.economy.semantics import SUPPORTED
-from protocols.genesis import PPM
+from protocols.ledger.operations.tasks import Heartbeat
+from protocols.ledger.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.ledger.semantics import SUPPORTED
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

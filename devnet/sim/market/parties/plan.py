@@ -22,9 +22,9 @@ from crdt.facts.tasks import FileRef
 from devnet.sim.market.parties.goods import Sale
 from devnet.sim.market.parties.tuning import Tuning
 from identity import keys
-from protocols.committee import Committee
-from protocols.economy.semantics import FIRST, SUPPORTED
 from protocols.genesis import Allotment, Genesis, Member, Parameters
+from protocols.ledger.semantics import FIRST, SUPPORTED
+from protocols.pbft.committee import Committee
 
 CREATED_MS = 1_700_000_000_000
 BOND = 20_000

@@ -12,8 +12,8 @@ import msgspec
 from msgspec import inspect
 
 from crdt.facts.amendments import Amendment, NewValue
-from protocols.economy.amendment_model import BOUNDS
 from protocols.genesis import PPM, Parameters
+from protocols.ledger.amendment_model import BOUNDS
 
 USUAL = Parameters()
 CHANGED_ONE_IN = 3

@@ -13,15 +13,15 @@ import msgspec
 
 from crdt.facts.market import VariableTerms
 from protocols.auction.commit_reveal import compute_report_commitment
-from protocols.economy.market_model import Variable
-from protocols.economy.operations.operation import AnyBody
-from protocols.economy.operations.variables import (
+from protocols.genesis import PPM
+from protocols.ledger.market_model import Variable
+from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.variables import (
     CommitReport,
     OpenVariable,
     RevealReport,
     SetVariable,
 )
-from protocols.genesis import PPM
 
 if TYPE_CHECKING:
     from devnet.sim.market.parties.party import Party

@@ -11,10 +11,10 @@ from typing import TYPE_CHECKING
 
 from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
-from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
-from protocols.economy.operations.operation import AnyBody, Operation
+from protocols.ledger.model import Duty
+from protocols.ledger.operations.operation import AnyBody, Operation
+from protocols.tasks.asking import plan_asking
 
 if TYPE_CHECKING:
     from devnet.sim.market.parties.party import Party

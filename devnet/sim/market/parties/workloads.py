@@ -21,9 +21,9 @@ from devnet.sim.market.parties.plan import (
     MarketPlan,
     Trader,
 )
-from protocols.economy.semantics import FIRST, SUPPORTED
 from protocols.genesis import PPM
-from protocols.named_rules import SINCE, get_rules
+from protocols.ledger.named_rules import SINCE, get_rules
+from protocols.ledger.semantics import FIRST, SUPPORTED
 
 
 class Setting(msgspec.Struct, frozen=True):

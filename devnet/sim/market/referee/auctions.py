@@ -37,7 +37,7 @@ from devnet.sim.market.referee.fold import (
     list_flows,
 )
 from identity import cbor
-from protocols.economy.operations.auctions import (
+from protocols.ledger.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
     CommitAuctionBid,

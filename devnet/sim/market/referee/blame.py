@@ -29,7 +29,7 @@ from crdt.subjects import TaskFact
 from devnet.sim.market.parties.party import REJECTION
 from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold
 from identity import cbor
-from protocols.economy.operations.operation import Offer, RevealWork
+from protocols.ledger.operations.operation import Offer, RevealWork
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -46,8 +46,8 @@ from devnet.sim.market.referee.tasks import Results
 from devnet.sim.market.referee.variables import Terms
 from devnet.sim.market.referee.votes import Votes
 from identity import cbor
-from protocols.economy.operations.operation import CommitBids, CommitWork, RevealBids, RevealWork
-from protocols.economy.state import EconomyState, OrderedOperation
+from protocols.ledger.operations.operation import CommitBids, CommitWork, RevealBids, RevealWork
+from protocols.ledger.state import EconomyState, OrderedOperation
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -36,8 +36,8 @@ from devnet.sim.market.referee.blame import make_rejection
 from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
 from devnet.sim.market.referee.room import Room
 from identity import cbor
-from protocols.economy.operations.operation import RevealWork
-from protocols.economy.operations.tasks import RevealScores
+from protocols.ledger.operations.operation import RevealWork
+from protocols.ledger.operations.tasks import RevealScores
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -28,7 +28,7 @@ from devnet.sim.market.leaders import SKEW_MS
 from devnet.sim.market.referee.auctions import Sales
 from devnet.sim.market.referee.fold import MILLION, Breach, LogFold, list_flows
 from identity import cbor
-from protocols.economy.operations.variables import CommitReport, RevealReport
+from protocols.ledger.operations.variables import CommitReport, RevealReport
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

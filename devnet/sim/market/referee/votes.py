@@ -17,7 +17,7 @@ from crdt.facts.votes import AnswersCounted, AnswersOpened
 from devnet.sim.market.parties.voting import TERMS, make_truth
 from devnet.sim.market.referee.fold import MILLION, Breach, Job, LogFold, Round, digest_of
 from identity import cbor
-from protocols.economy.operations.votes import OpenAnswers
+from protocols.ledger.operations.votes import OpenAnswers
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -1,1 +1,0 @@
-"""Describes a buyer's environment for a command. `node.environments` rebuilds it."""

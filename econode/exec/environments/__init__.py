@@ -1,0 +1,1 @@
+"""Describes a buyer's environment for a command. `node.exec.environments` rebuilds it."""

@@ -1,0 +1,111 @@
+"""The actions that `Scheduler.handle` returns. Each docstring names the event that answers it."""
+
+from typing import Any, NamedTuple
+
+from econode.functions.scheduling.model import Check, Item, Pack, Run, Workload
+
+
+class StartRun(NamedTuple):
+    """Run an item on this machine: `Ended` unless it is an imitation, then `RunEnded`."""
+
+    run: Run
+
+
+class StopRun(NamedTuple):
+    """Nothing needs this run any more. It still ends with `RunEnded`."""
+
+    run: Run
+
+
+class SendPack(NamedTuple):
+    """`PackEnded`. The pack may wait `patience_s` for a worker, and be billed for `allowance_s`.
+    It is not worth sending if the credits pay for less than `least_s`."""
+
+    pack: Pack
+    allowance_s: float
+    patience_s: float
+    least_s: float
+
+
+class CancelPack(NamedTuple):
+    """Nothing needs this pack any more. It still ends with `PackEnded`."""
+
+    pack: Pack
+
+
+class PutInTask(NamedTuple):
+    """`TaskDelivered` or `Returned`."""
+
+    item: Item
+
+
+class Compare(NamedTuple):
+    """Compare a seller's result with this machine's runs so far, which may be none: `Compared`."""
+
+    check: Check
+    runs: tuple[Run, ...]
+
+
+class Release(NamedTuple):
+    """Use a seller's result, and stop this machine's run of the item: `Ended` or `Returned`."""
+
+    item: Item
+    result: Any
+    label: str
+
+
+class Dispute(NamedTuple):
+    """Other sellers (`rivals`) contradict the result of `item`, and none has a majority: `Ended` or
+    `Returned` for each of the pack's `results`."""
+
+    results: dict[Item, Any]
+    item: Item
+    rivals: dict[str, Any]
+
+
+class Fail(NamedTuple):
+    """`Ended`."""
+
+    item: Item
+    error: BaseException
+
+
+class Distrust(NamedTuple):
+    """Stop reusing this seller's earlier results."""
+
+    peer: str
+
+
+class Recall(NamedTuple):
+    """A check has found a difference, so the unchecked results that were released do not count.
+
+    They are those of `workload` and of the seller `peer`; None stands for all. The driver submits
+    their items anew. If the program has used one, it gets an error with this `reason`.
+    """
+
+    workload: Workload | None
+    peer: str | None
+    reason: BaseException | str
+
+
+class Warn(NamedTuple):
+    """Warn the user, once for each topic."""
+
+    text: str
+    topic: str = ""
+
+
+Action = (
+    StartRun
+    | StopRun
+    | SendPack
+    | CancelPack
+    | PutInTask
+    | Compare
+    | Release
+    | Dispute
+    | Fail
+    | Distrust
+    | Recall
+    | Warn
+)

@@ -1,0 +1,50 @@
+"""Declares the feature `calls` to the node."""
+
+from node.calls import deals, debts, reserves, totals
+from node.calls.buyer import Buyer
+from node.calls.claims import Claims
+from node.calls.handlers import CallHandlers
+from node.calls.outlook import Outlook
+from node.calls.seller import Seller
+from node.calls.service import CallService
+from node.calls.wares import Wares
+from node.calls.wire import Wire
+from node.feature import Feature, Metric
+
+FEATURE = Feature(
+    handlers=CallHandlers,
+    per_node=(
+        Wire,
+        Wares,
+        totals.Totals,
+        debts.Debts,
+        Seller,
+        Claims,
+        Buyer,
+        reserves.Reserves,
+        Outlook,
+        CallService,
+    ),
+    works_light=True,
+    files={
+        deals.RUNS_FILE: totals.FILE_BYTES_MAX,
+        debts.FILE: totals.FILE_BYTES_MAX,
+        totals.NAME: totals.FILE_BYTES_MAX,
+        reserves.FILE: reserves.FILE_BYTES_MAX,
+    },
+    on_cut={
+        deals.RUNS_FILE: "runs go on at their sellers, under any tab",
+        debts.FILE: debts.Debts,
+        totals.NAME: totals.Totals,
+        reserves.FILE: "names only sellers",
+    },
+    metrics=(
+        Metric("econode_calls_total", "counter", ("kind",), "Calls: bought, sold, or failed."),
+        Metric(
+            "econode_call_credits_total",
+            "counter",
+            ("kind",),
+            "Credits for calls: bought, sold, or left unpaid when a buyer's session ended.",
+        ),
+    ),
+)

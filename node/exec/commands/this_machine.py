@@ -1,0 +1,30 @@
+"""The command line's `OwnMachine`. A command needs only one of its parts, so each loads late."""
+
+from contextlib import ExitStack
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from econode.exec.checks.vote import Witness
+    from econode.exec.checks.witnesses import Task
+    from econode.exec.job import OpenJob
+    from econode.exec.sweeps.attendance import Attendance, HomePlace
+    from econode.exec.sweeps.sweep import PackedSweep, Sweep
+
+
+class ThisMachine:
+    def count_slots(self, sweep: Sweep) -> int:
+        from node.exec.commands.local_runs import count_slots
+
+        return count_slots(sweep)
+
+    def open_place(
+        self, packed: PackedSweep, attendance: Attendance, cleanup: ExitStack
+    ) -> HomePlace:
+        from node.exec.commands.local_runs import LocalRuns
+
+        return LocalRuns(packed, attendance, cleanup)
+
+    def make_witness(self, job: OpenJob, task: Task) -> Witness:
+        from node.exec.commands.own_witness import OwnWitness
+
+        return OwnWitness(job.options, task)

@@ -1,7 +1,0 @@
-"""Registers the API handlers for application data: key-value pairs that each node publishes in its
-own signed log."""
-
-from node.feature import Feature
-from node.features.joining.data.handlers import DataHandlers
-
-FEATURE = Feature(handlers=DataHandlers, works_light=True)

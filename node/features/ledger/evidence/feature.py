@@ -1,7 +1,0 @@
-"""Registers the API handlers for evidence: proofs that a node or a committee signed contradictory
-statements."""
-
-from node.feature import Feature
-from node.features.ledger.evidence.handlers import EvidenceHandlers
-
-FEATURE = Feature(handlers=EvidenceHandlers)

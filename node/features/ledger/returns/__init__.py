@@ -1,2 +1,0 @@
-"""The return flow: a seller pays a share of its surplus back to its buyers each day, so that
-credits do not pile up at the largest machine. `protocols.agents.returns` plans the sums."""

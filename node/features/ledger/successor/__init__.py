@@ -1,2 +1,0 @@
-"""Moves a stopped node to a successor: a new network that goes on from the last certified state of
-one that has lost its quorum. `protocols.successor` holds the decisions."""

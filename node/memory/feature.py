@@ -1,0 +1,24 @@
+"""Declares the feature `memory` to the node."""
+
+from node.feature import Feature, Metric
+from node.memory.episodes import Episodes
+from node.memory.handlers import MemoryHandlers
+from node.memory.keeper import Keeper
+from node.memory.service import Memory, make_lookup
+from node.memory.tables import FILE
+
+FEATURE = Feature(
+    handlers=MemoryHandlers,
+    per_node=(Memory, make_lookup, Keeper),
+    per_committee=(Episodes,),
+    databases=(FILE,),
+    on_cut={FILE: Memory},
+    metrics=(
+        Metric("econode_memory_spaces", "gauge", (), "Spaces of notes that this node holds."),
+        Metric("econode_memory_bytes", "gauge", (), "Bytes of all spaces, with their index."),
+        Metric("econode_memory_written_total", "counter", (), "Notes and operations written here."),
+        Metric("econode_memory_received_total", "counter", (), "Notes and operations from peers."),
+        Metric("econode_memory_searches_total", "counter", (), "Searches for notes."),
+    ),
+    works_light=True,
+)
