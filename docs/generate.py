@@ -1,5 +1,5 @@
-"""Write the reference pages, the protocol's tables, docs/reference/anomalies.md and the table of
-folders in ARCHITECTURE.md from the program itself.
+"""Write the reference pages, the protocol's tables and docs/reference/anomalies.md from the
+program itself.
 
 python docs/generate.py          write them
 python docs/generate.py --check  end with 1 if one is not current
@@ -334,12 +334,6 @@ def spell_bound(name: str, value: Any) -> str:
     return f"{round(value):,}"
 
 
-def generate_architecture() -> str:
-    import architecture_page
-
-    return architecture_page.render()
-
-
 def main() -> int:
     pages = {
         "reference/cli.md": generate_commands(),
@@ -352,7 +346,6 @@ def main() -> int:
         "reference/anomalies.md": generate_anomalies(),
         "reference/api.md": generate_api(),
         "reference/python.md": generate_python(),
-        "../ARCHITECTURE.md": generate_architecture(),
     }
     if "--check" in sys.argv[1:]:
         current = [(DOCS / name).exists() and (DOCS / name).read_text() for name in pages]

@@ -15,7 +15,7 @@ from protocols.genesis import Parameters
 from protocols.ledger.amendment_model import BOUNDS, SEAT_BOUNDS
 
 ROOT = Path(__file__).resolve().parent.parent
-RULES = ROOT / "protocols" / "economy"
+RULES = ROOT / "protocols" / "ledger"
 FAULT_FINDERS = (ROOT / "protocols/auction/bundles.py", ROOT / "protocols/tasks/votes/answers.py")
 """Files whose `find_fault` returns a reason that the rules then reject with."""
 

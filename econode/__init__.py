@@ -9,9 +9,9 @@ coordinate programs.
 On asyncio or trio, use `async with` and `await node.run(...)`. docs/reference/python.md lists the
 public API; everything else in this package is internal.
 
-A buyer's program calls `Node`, or the Executor in pool/, which reach its node through client/.
-Commands go from commands.py to exec/, which sends folders/ and environments/.
-A seller's node runs an offered function through selling/. A function that the buyer sends runs in a
+A buyer's program calls `Node`, or the Executor in functions/, which reach its node through client/.
+Commands go from commands.py to exec/.
+A seller's node runs an offered function through agents/. A function that the buyer sends runs in a
 sandbox, by runtime/. Both sides share formats/, values/ and machine/. gateways/ serves MCP and A2A
 over the client.
 """
@@ -53,15 +53,15 @@ if TYPE_CHECKING:
 
 _LAZY = {
     "Actor": "actor",
-    "capability": "offering",
+    "capability": "agents.offering",
     "check_proof": "proofs",
-    "Executor": "pool.executor",
-    "Pool": "pool.process_pool",
-    "progress": "selling.runs",
+    "Executor": "functions.executor",
+    "Pool": "functions.process_pool",
+    "progress": "agents.runs",
     "Unchecked": "values",
 }
 """The modules of the names that are imported on first use, so that `import econode` stays fast."""
-_MODULES = ("actor", "async_commands", "commands", "selling")
+_MODULES = ("actor", "async_commands", "commands")
 """The modules that are attributes after a plain `import econode`."""
 _MOVED = {
     "asking": "client.asking",
@@ -70,12 +70,15 @@ _MOVED = {
     "file_list": "formats.file_list",
     "files": "client.files",
     "lease": "client.lease",
-    "runs": "selling.runs",
+    "offering": "agents.offering",
+    "pool.pending": "functions.pending",
+    "pool.pickling": "functions.pickling",
+    "runs": "agents.runs",
     "script": "formats.script",
     "subject": "formats.subject",
 }
-"""The modules that the manual once gave under a shorter name. That name may stand in a user's
-pickle, or in the source of a stored actor, which every host runs unchanged."""
+"""The modules that the manual once gave under another name. That name may stand in a user's
+program or pickle, or in the source of a stored actor, which every host runs unchanged."""
 
 __all__ = [
     "Actor",
@@ -149,10 +152,12 @@ class _MovedModules:
     """An import hook for the names in `_MOVED`."""
 
     def find_spec(self, name: str, *_: object) -> "ModuleSpec | None":
-        if not name.startswith("econode.") or name.removeprefix("econode.") not in _MOVED:
+        if not any(f"econode.{moved}.".startswith(f"{name}.") for moved in _MOVED):
             return None
         from importlib.machinery import ModuleSpec
 
+        if name.removeprefix("econode.") not in _MOVED:  # the former package of a moved module
+            return ModuleSpec(name, None, is_package=True)
         return ModuleSpec(name, self)  # type: ignore[arg-type]
 
     def create_module(self, spec: "ModuleSpec") -> None:

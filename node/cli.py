@@ -34,9 +34,9 @@ FAILED = 1
 USAGE = 2
 INTERRUPTED = 130
 _REGISTRARS = {
-    "exec": ("pooling.exec:register_exec",),
-    "memory": ("memory.memory:register", "memory.meaning:register"),
-    "task": ("tasks.tasks:register",),
+    "exec": ("exec:register_exec",),
+    "memory": ("memory:register", "memory.meaning:register"),
+    "task": ("tasks:register",),
 }
 """The verbs that import no other commands, with the features and functions that register them.
 They skip the whole tree's check of ECONODE_TOKEN, so each must work under a token."""
@@ -125,7 +125,7 @@ def choose_branch(arguments: Sequence[str]) -> typer.Typer:
     root.callback(add_help_option=False)(lambda: None)
     for registrar in _REGISTRARS[arguments[0]]:
         module, _, function = registrar.partition(":")
-        getattr(import_module(f"node.features.{module}.commands"), function)(root)
+        getattr(import_module(f"node.{module}.commands"), function)(root)
     return root
 
 

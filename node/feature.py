@@ -1,6 +1,6 @@
 """The declaration of a feature: all that the node must know to run it.
 
-A feature is a folder in a group of `node/features/`, whose `feature.py` defines `FEATURE`. The
+A feature is a folder that `node/feature_list.py` names, whose `feature.py` defines `FEATURE`. The
 command line must start quickly, so it does not load that module. The folder's `routes.py`,
 `refusals.py` and `commands` are therefore not declared here, but found by their file names.
 """
@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from functools import cache, cached_property
 from typing import Any, Literal, Protocol
 
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.home.folder import Home
 from node.ledger.operations import has_gap
 from node.place import NodeContext, Place

@@ -17,7 +17,7 @@ from crdt.log import HEAD_KIND, Head
 from identity import cbor, schema
 from identity.schema import U63, CommitteeId, Digest, TimeMs
 from protocols import usual
-from protocols.ledger.proofs.state_tree import (
+from protocols.state_tree import (
     CHUNKS_MAX,
     PATH_MAX,
     STATE_BYTES_MAX,
@@ -77,7 +77,7 @@ class Commit(Statement, frozen=True):
 
 class Checkpoint(Statement, frozen=True):
     """The hash of the log's head and the digest of the whole state after `seq`
-    (`protocols/ledger/proofs/state_tree.py`)."""
+    (`protocols/state_tree.py`)."""
 
     seq: U63
     head: Digest

@@ -14,17 +14,13 @@ ROOT = Path(__file__).resolve().parent.parent
 ALWAYS = "tests/test_product.py"
 TEST_FOLDERS = {
     "docs": "docs",
-    "econode/functions": "features/pool",
-    "econode/project": "features/exec",
-    "node/sandbox/containers": "containers",
+    "econode/functions": "functions/executor",
+    "econode/project": "exec",
     "node/dashboard": "browser",
-    "node/exec/environments": "environments",
-    "node/exec/folders": "features/exec",
-    "node/functions/native": "features/native",
     "README.md": "docs",
 }
-"""Folders in tests/ that reach some source through processes, and so do not import it. A feature's
-folder has the feature's name."""
+"""Folders in tests/ that reach some source through processes, and so do not import it. The tests of
+a folder of `node/` have that folder's path."""
 
 
 def select_tests(changed, sources):
@@ -63,8 +59,9 @@ def _find_nearest(path, importers, tests):
 def _list_folder(name, tests):
     path = PurePosixPath(name)
     folders = [f"tests/{x}/" for source, x in TEST_FOLDERS.items() if path.is_relative_to(source)]
-    if path.is_relative_to("node/features") and len(path.parts) > 4:
-        folders.append(f"tests/features/{path.parts[3]}/")
+    if path.parts[0] == "node":
+        mirrors = (f"tests/{folder}/" for folder in path.relative_to("node").parents[:-1])
+        folders += [x for x in mirrors if any(test.startswith(x) for test in tests)][:1]
     if path.parts[0] == "tests" and (path.name == "conftest.py" or path.suffix != ".py"):
         folders.append(f"{path.parent}/")
     return {test for test in tests if test.startswith(tuple(folders))}

@@ -9,7 +9,13 @@ from hypothesis import settings
 
 import node.network.links  # noqa: F401  (lets libp2p load without coincurve)
 
-pytest_plugins = ("tests.placing", "tests.sampling", "tests.skips", "tests.timing")
+pytest_plugins = (
+    "tests.placing",
+    "tests.fixtures",
+    "tests.sampling",
+    "tests.skips",
+    "tests.timing",
+)
 
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     # Whoever runs the tests in the background ignores Ctrl-C, and processes inherit that.

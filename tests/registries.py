@@ -11,10 +11,11 @@ _DEFECT = "a seeded defect quotes a line that has changed: update it in "
 REMEDIES: dict[str, dict[str, str]] = {
     "test_tidy.py": {"": "correct the file named above; tests/tidy_rules.py has the rules"},
     "test_import_circles.py": {"no_import_circle": "remove one of the imports named above"},
-    "test_feature_groups.py": {
-        "is_listed": "name the folder in FEATURES or GROUPS, in node/features.py",
+    "test_subjects.py": {
+        "is_listed": "name the folder in node/feature_list.py",
+        "the_map": "move the code into its subject's folder, and keep ARCHITECTURE.md current",
         "imports_no_extra": "look the service up by its class, or move it out of `extras`",
-        "one_way": "look the service up by its class, or move the feature to a later group",
+        "one_way": "look the service up by its class, or move the feature to a later subject",
     },
     "test_folder_sizes.py": {"is_crowded": "split the folder into packages by subject"},
     "test_surface.py": {"": "extend what exists; CONTRIBUTING.md explains the budget"},
@@ -53,7 +54,7 @@ REMEDIES: dict[str, dict[str, str]] = {
     },
     "defects/test_seeded.py": {"defect_fits": f"{_DEFECT}tests/defects/seeded.py"},
     "docs": {"": f"{_GENERATE}; if that does not help, edit the page in docs/ or the docstring"},
-    "economy/test_small_state.py": {
+    "ledger/rules/test_small_state.py": {
         "largest_fact": "add the fact's largest form to tests/ledger/rules/test_small_state.py"
     },
     "fuzz/test_decoders.py": {
@@ -73,7 +74,9 @@ REMEDIES: dict[str, dict[str, str]] = {
     },
     "legacy/test_kept_homes.py": {"": "undo the change: it needs a new version of the rules"},
     "node/test_log_lines.py": {"every_line_of": "give the log call named above its event"},
-    "node/test_telemetry.py": {"": "correct the Metric, docs/alerts.yml or docs/alerts.test.yml"},
+    "monitoring/test_telemetry.py": {
+        "": "correct the Metric, docs/alerts.yml or docs/alerts.test.yml"
+    },
     "sim/test_defects.py": {"defect_fits": f"{_DEFECT}devnet/sim/"},
     "sim/test_market.py": {"defect_fits": f"{_DEFECT}devnet/sim/market/"},
     "system/test_every_change.py": {

@@ -143,7 +143,7 @@ def test_the_commit_decides_which_long_tests_run():
         ("node/extras/chat/service.py", "chat"),
         ("node/gone.py", "page"),
         ("tests/helper.py", "chat unit"),
-        ("tests/fixtures.py", "chat"),
+        ("tests/extras/conftest.py", "chat"),
         ("tests/test_page.py", "page"),
         ("docs/guide.md", "page"),
     ],
@@ -156,8 +156,8 @@ def test_a_change_selects_the_nearest_tests(changed, selected):
         "tests/helper.py": "",
         "tests/test_unit.py": "from node import near; import tests.helper",
         "tests/test_page.py": "import node.gone; open('guide.md')",
-        "tests/fixtures.py": "import tests.helper",
-        "tests/features/chat/test_chat.py": "",
+        "tests/extras/conftest.py": "import tests.helper",
+        "tests/extras/chat/test_chat.py": "",
     }
     found = " ".join(select_tests([changed], sources))
     assert sorted(re.findall(r"test_(\w+)", found)) == selected.split()

@@ -4,7 +4,7 @@ import pytest
 import typer
 
 from node.commands.tree import app
-from node.features import FEATURES
+from node.feature_list import FEATURES
 from node.routes.table import ROUTES
 
 

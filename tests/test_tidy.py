@@ -65,8 +65,9 @@ BAD = [
     (rules.check_rooms, "node/problem.py", "def f():\n    from node.cli import run"),
     (rules.check_rooms, "node/place.py", "if TYPE_CHECKING:\n    from node.node import Node"),
     (rules.check_rooms, "node/unlisted/x.py", ""),
-    (rules.check_rooms, "node/features/unlisted/service.py", ""),
-    (rules.check_rooms, "node/features/unlisted/__init__.py", ""),
+    (rules.check_rooms, "node/extras/unlisted/__init__.py", ""),
+    (rules.check_rooms, "node/exec/folders/x.py", "from node.exec.seller import storage"),
+    (rules.check_rooms, "node/sandbox/x.py", "from node.functions.native import child"),
     (rules.check_rooms, "node/extras/unlisted/service.py", ""),
     (rules.check_rooms, "node/ledger/x.py", "from node.extras.cells import service"),
     (

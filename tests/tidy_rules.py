@@ -15,7 +15,7 @@ from pathlib import PurePosixPath
 
 from econode.exec.describe.interfaces import list_offered
 from econode.exec.describe.option import Interface
-from node.features import FEATURES, GROUPS
+from node.feature_list import FEATURES
 
 Rule = Callable[[PurePosixPath, str], list[str]]
 
@@ -26,8 +26,9 @@ PURE_LAYERS = ("identity", "crdt", "protocols")
 ECONODE_ORDER = (
     *("version", "plain_text", "responses", "actor", "schemas", "text"),
     "exec.summary",  # `CommandFailed` holds one
-    *("errors", "problem", "values", "formats", "runtime", "machine", "selling", "proofs"),
-    *("project", "environments", "folders", "images", "system"),
+    *("errors", "problem", "values", "formats", "exec.formats", "runtime", "machine"),
+    *("agents", "proofs", "project"),
+    *("exec.environments", "exec.folders", "exec.images", "exec.system"),
     # The client's transport, which sends one request.
     *("client.quiet", "client.quiet_clients", "client.authorities", "client.address"),
     *("client.decoding", "client.websocket", "client.wakers", "client.request_line"),
@@ -35,13 +36,14 @@ ECONODE_ORDER = (
     *("client.committee_watch", "client.verdicts"),
     *("client.caller", "client.namespace", "client.blobs", "client.files", "client.wishing"),
     # Tasks, from their inputs to their results.
-    *("jobs.record", "jobs.scheduler", "jobs.feeder", "outcomes", "jobs", "work", "graphs"),
+    *("tasks.record", "tasks.scheduler", "tasks.feeder", "outcomes", "tasks", "work", "graphs"),
     "formats.script",  # unpacks a task's `Result`
+    *("client.notes", "memory"),
     "client",  # one module for each feature
     *("async_node", "node", "connection"),
     # All that uses a connected client.
-    *("client.memory_files", "client.memory_archive"),
-    *("langgraph", "offering", "pool", "exec", "commands"),
+    *("memory.files", "memory.archive"),
+    *("langgraph", "agents.offering", "functions", "exec", "commands"),
     *("async_commands", "workspace", "gateways"),
 )
 """Folders and modules of `econode/`: each may import those before it. A module that is named here
@@ -57,8 +59,9 @@ NODE_ORDER = (
     "pages",
     "machine",
     "text",
-    "features",  # only the list of their names
-    "native",
+    "feature_list",
+    "sandbox",
+    "functions.native",
     "scripts.python",
     "scripts.wasm",
     "scripts.promises",
@@ -69,27 +72,27 @@ NODE_ORDER = (
     "routes",
     "client",
     "ledger",
-    "links",
-    "nearby",
-    "consensus",
-    "replication",
-    "light",
-    "work",
-    "containers",
-    "folders",
-    "systems",
-    "environments",
+    "network.links",
+    "network.nearby",
+    "pbft",
+    "network.replication",
+    "ledger.light",
+    "agents.work",
+    "sandbox.containers",
+    "exec.folders",
+    "exec.system",
+    "exec.environments",
     "service_set",
     "place",
     "feature",
     "grants",
     "monitoring",
-    "audit",
+    "ledger.audit",
     "services",
+    "agents.ranking",
     "agents",
-    "features.*",
+    "features",
     "committee_services",
-    "staff",
     "opener",
     "node",
     "api",
@@ -100,7 +103,9 @@ NODE_ORDER = (
     "entry",
     "healthcheck",
 )
-"""Folders and modules of `node/`: each may import those before it."""
+"""Folders and modules of `node/`: each may import those before it. A module has the rank of the
+innermost folder that is named here or in FEATURES."""
+CORE_COMMANDS = ("ledger.commands", "membership.commands")
 FEATURE_PARTS = {
     "schemas": "schemas",
     "anomaly_schemas": "schemas",
@@ -110,7 +115,7 @@ FEATURE_PARTS = {
     "feature": "api",
     "commands": "commands",
 }
-"""Modules of a feature that rank with a layer. Its other modules rank as "features.*", where each
+"""Modules of a feature that rank with a layer. Its other modules rank as "features", where each
 feature may import those before it in FEATURES."""
 READS_VERIFICATION = re.compile(r"^node/home/|/commands\b|/semantics\.py$")
 """Files that check a configured, typed or received `verification` as text, before it is a way."""
@@ -124,7 +129,7 @@ BANNED_IN_PURE = frozenset(
 PURE_EXCEPTIONS = {"identity/keys.py": frozenset({"os.urandom"})}
 
 INTEGER_PLACES = ("crdt/", "protocols/")
-ESTIMATES = ("protocols/tasks/forecast/", "protocols/exec/")
+ESTIMATES = ("protocols/tasks/forecast/", "protocols/exec/", "protocols/sharing/")
 """No two nodes need to agree on these."""
 BROAD = frozenset({"", "Exception", "BaseException"})  # "" is a bare `except:`
 PRINT_PLACES = ("node/cli", "devnet/")
@@ -198,21 +203,26 @@ def check_arrows(path: PurePosixPath, text: str) -> list[str]:
 
 def _rank(module: str) -> tuple[int, int] | None:
     """The place of a module of `node`, or of a name in it, in NODE_ORDER; None if it has none."""
-    _, room, inner, name, part, *_ = [*module.split("."), "", "", "", ""]
-    if room == "features" and (feature := f"{inner}.{name}") in FEATURES:
-        return NODE_ORDER.index(FEATURE_PARTS.get(part, "features.*")), (
-            0 if part in FEATURE_PARTS else FEATURES.index(feature)
-        )
-    if room == "features" and name and not (inner in GROUPS and name == "__init__"):
-        return None
-    found = [name for name in (f"{room}.{inner}", room) if name in NODE_ORDER]
-    return (NODE_ORDER.index(found[0]), 0) if found else None
+    words = [*module.split(".")[1:], ""]
+    for count in (2, 1):
+        name, part = ".".join(words[:count]), "".join(words[count : count + 1])
+        if name in CORE_COMMANDS:
+            return NODE_ORDER.index("commands"), 0
+        if name in FEATURES and part in FEATURE_PARTS:
+            return NODE_ORDER.index(FEATURE_PARTS[part]), 0
+        if name in FEATURES:
+            return NODE_ORDER.index("features"), FEATURES.index(name)
+        if name in NODE_ORDER:
+            return NODE_ORDER.index(name), 0
+    return None
 
 
 def check_rooms(path: PurePosixPath, text: str) -> list[str]:
     """Inside `node/` imports go by NODE_ORDER, in functions and for types, too."""
-    if path.parts[0] != "node" or str(path) == "node/__init__.py":
+    if path.parts[0] != "node":
         return []
+    if path.name == "__init__.py" and len(path.parts) <= 3 and not any(_imports(_parse(text))):
+        return []  # a subject's folder may hold nothing but features
     own = _rank(".".join(path.with_suffix("").parts))
     if own is None:
         return [f"{path}: neither in NODE_ORDER nor in FEATURES"]
@@ -253,9 +263,14 @@ def check_stages(path: PurePosixPath, text: str) -> list[str]:
     return [f"{path}:{line}: imports {name}" for line, name in imports if name.startswith(later)]
 
 
+def _is_about_stages(path: PurePosixPath) -> bool:
+    """Whether a file is in `econode/exec`, and not in the folders below the client."""
+    return path.parts[:2] == ("econode", "exec") and f"exec.{path.parts[2]}" not in ECONODE_ORDER
+
+
 def check_own_fields(path: PurePosixPath, text: str) -> list[str]:
     """In `econode/exec`, a module assigns only the fields of its own classes."""
-    if path.parts[:2] != ("econode", "exec") or path.name == "display.py":  # it fills the Summary
+    if not _is_about_stages(path) or path.name == "display.py":  # it fills the Summary
         return []
     tree = _parse(text)
     stores = [x for x in _list_nodes(tree, ast.Attribute) if isinstance(x.ctx, ast.Store)]
@@ -273,7 +288,7 @@ def check_flags(path: PurePosixPath, text: str) -> list[str]:
     calls = (x for x in _list_nodes(tree, ast.Call) if ast.unparse(x.func) == "flag")
     named = [x.args[0] for x in calls if isinstance(x.args[0], ast.Constant)]
     found = [f"{path}:{x.lineno}: no option {x.value}" for x in named if x.value not in FLAGS]
-    if path.parts[:2] != ("econode", "exec") or path.name in ONLY_COMMAND_LINE:
+    if not _is_about_stages(path) or path.name in ONLY_COMMAND_LINE:
         return found
     exempt = {*named, *(x.value for x in _list_nodes(tree, ast.Expr))}
     for each in _list_nodes(tree, ast.Constant):

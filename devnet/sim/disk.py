@@ -13,9 +13,9 @@ from types import MappingProxyType
 
 from identity import schema
 from protocols.ledger.proofs.light import EpochEnd
-from protocols.ledger.proofs.state_tree import StateTree, cut, hash_chunks
 from protocols.messages import GiveState, OfferState
 from protocols.pbft.state_server import give_chunks
+from protocols.state_tree import StateTree, cut, hash_chunks
 from protocols.step import (
     ChunkFetched,
     Executed,

@@ -1,9 +1,9 @@
 """Simulates a network that forms further committees under load; each machine has one CPU core.
 
 Each committee runs the real rules, credits move between committees with real proofs, and every
-machine makes its decisions with `protocols/ledger/growth/`. Consensus and connections are not simulated:
-their CPU cost is in `Costs`. A machine spends time on every record of every log that it follows,
-and responds only when it has caught up.
+machine makes its decisions with `protocols/ledger/growth/`. Consensus and connections are not
+simulated: their CPU cost is in `Costs`. A machine spends time on every record of every log that it
+follows, and responds only when it has caught up.
 """
 
 import hashlib

@@ -19,7 +19,7 @@ import msgspec
 from devnet.sim.memo import Memory, patched, quick_signatures, shortcuts
 from devnet.sim.plan import Byzantine, Fault, Plan, make_plan
 from devnet.sim.world import World, run_plan
-from protocols.ledger.proofs import state_tree
+from protocols import state_tree
 from protocols.pbft import core
 
 Shortcut = Literal["all", "signatures", "none"]

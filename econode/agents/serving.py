@@ -47,8 +47,8 @@ PRICE_PATH = "/price"
 TASK_HEADER = "Econode-Task"
 """Request header with the task's id, in hex."""
 FAILURE_HEADER = "Econode-Failure"
-"""Response header with the kind of failure, a value of `node.agents.work.executor.Reason`. The body has
-the details."""
+"""Response header with the kind of failure, a value of `node.agents.work.executor.Reason`. The body
+has the details."""
 REJECTION_HEADER = "Econode-Rejection"
 """Response header with the rejection code, if a run failed because of its input."""
 LIMIT_HEADER = "Econode-Limit"

@@ -1,8 +1,9 @@
 """The processes that run an offered function or command: a supervisor, and its child with the
 user's code.
 
-Started as `python worker.py CONFIG`, by the node (`node/agents/work/worker_process.py`) and by `Workers`.
-It imports only the standard library and small modules of `econode`, so it starts quickly.
+Started as `python worker.py CONFIG`, by the node (`node/agents/work/worker_process.py`) and by
+`Workers`. It imports only the standard library and small modules of `econode`, so it starts
+quickly.
 
 The supervisor is single-threaded and forks once. Its child runs in a new session, with resource
 limits. The child either executes the user's command, with the task's input on stdin and its result

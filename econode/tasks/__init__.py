@@ -6,6 +6,6 @@ share one task (a pack); the node uses it for graphs too. `follower.py` reads th
 until tasks end. Inputs that got no result go back to the feeder.
 
 `driver.py` runs these parts in one loop for `map` and `task submit`; an Executor has its own loop
-in `econode/functions/remote/tasks.py`. `record.py` keeps the job's name, budget and earlier tasks in the
-node.
+in `econode/functions/remote/tasks.py`. `record.py` keeps the job's name, budget and earlier tasks
+in the node.
 """

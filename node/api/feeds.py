@@ -16,7 +16,7 @@ import trio
 from node.api.committee_service import CommitteeService
 from node.api.event_stream import ReadEvents, parse_position
 from node.api.node_service import NodeService
-from node.extras.data.service import DataService
+from node.network.data.service import DataService
 from node.schemas.events import LedgerTopic, Start, list_events
 from node.schemas.service import Peer
 from node.schemas.views import ViewsUpdate

@@ -12,7 +12,6 @@ from crdt.facts import Fact
 from identity.keys import compute_peer_id, parse_peer_id
 from node.agents.offers.service import OfferService
 from node.api.committee_service import CommitteeService
-from node.extras.data.service import DataService
 from node.feature import load_features
 from node.grants.book import GrantBook
 from node.ledger.crossings.funding import Funder
@@ -23,6 +22,7 @@ from node.ledger.light.following import refuse_light
 from node.membership.invitations.service import InvitationService
 from node.monitoring.metrics import Telemetry
 from node.monitoring.versions import list_outdated
+from node.network.data.service import DataService
 from node.network.replication.blob_store import BlobError, StoreFull
 from node.node import Node
 from node.opener import PLACES_MAX

@@ -7,4 +7,7 @@ On the buying node, `service` passes a call to `buyer`, which chooses a seller f
 `market` and sends the call in a session (`deals`) over `wire`. On the selling node, `seller` runs
 it with one of its `wares` and sends a bill. Both store the signed total in `totals`, and `claims`
 submits it to the committee for payment.
+
+Sellers publish their prices by `listings/`, and buyers their experience by `ratings/`. Commands,
+the Executor's functions and language models are all sold as calls.
 """

@@ -18,8 +18,6 @@ from node.client.invitations import InvitationClient
 from node.client.market import MarketClient
 from node.client.offers import OfferClient
 from node.client.tokens import TokenClient
-from node.extras.data import routes as data_routes
-from node.extras.data import schemas as service_data
 from node.home.folder import Home
 from node.ledger.crossings import routes as crossings_routes
 from node.ledger.crossings.schemas import (
@@ -34,6 +32,8 @@ from node.ledger.crossings.schemas import (
 )
 from node.ledger.evidence import routes as evidence_routes
 from node.ledger.evidence.schemas import EvidenceItem, EvidenceList
+from node.network.data import routes as data_routes
+from node.network.data import schemas as service_data
 from node.problem import Problem
 from node.routes import core as routes
 from node.schemas import service

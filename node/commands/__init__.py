@@ -11,6 +11,6 @@ are grouped by subject:
 - `access/`: tokens, and the servers for AI agents.
 - `status/`: the running node's state.
 - `peers/`: other nodes' offers, reputation and rights.
-- `governance/`: the genesis, committees, members, rules and deposits.
-- `ledgers/`: reading, verifying, backing up and recovering a ledger.
+
+`node/membership/commands/` and `node/ledger/commands/` are core commands too.
 """

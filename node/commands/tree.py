@@ -18,7 +18,7 @@ from node.commands.peers import command as peers_command
 from node.commands.peers import directory, reputation
 from node.commands.repeated import guard_plugin
 from node.commands.status import network
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.ledger.commands import proof, recovery, trace
 from node.membership.commands import committee, genesis, member, stake, upgrade
 from node.problem import Problem

@@ -1,9 +1,10 @@
 """Reads the proofs of a committee's membership changes ("epoch ends") from the ledger.
 
-Together they prove the current members from the genesis. Each (`protocols.ledger.proofs.light.EpochEnd`) is a log
-entry's header, its `epoch_began` fact with the Merkle path, and the previous members' certificate:
-some hundred bytes a member. While the ledger holds the entry, the proof is built from it. Pruning
-and snapshot downloads store it permanently in the table `epoch_ends`.
+Together they prove the current members from the genesis. Each
+(`protocols.ledger.proofs.light.EpochEnd`) is a log entry's header, its `epoch_began` fact with the
+Merkle path, and the previous members' certificate: some hundred bytes a member. While the ledger
+holds the entry, the proof is built from it. Pruning and snapshot downloads store it permanently in
+the table `epoch_ends`.
 """
 
 import logging

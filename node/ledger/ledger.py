@@ -184,8 +184,8 @@ class Ledger(LedgerReader):
     ) -> AsyncIterator[Ledger]:
         """Open or create the ledger of `network` at `path`, under trio.
 
-        With `retention_ms` it also keeps older snapshots, up to which `node/ledger/audit/prune.py` can
-        prune.
+        With `retention_ms` it also keeps older snapshots, up to which `node/ledger/audit/prune.py`
+        can prune.
 
         Leaving the block writes what is queued and closes, also when cancelled. Raises
         LedgerError for a file that is no ledger, is of another network or a newer version.

@@ -17,14 +17,6 @@ from identity.errors import InvalidBytes, InvalidCertificate, InvalidSchema
 from node.ledger.rows import INSERTS, LedgerError, build_row
 from protocols.ledger.proofs import light
 from protocols.ledger.proofs.light import EpochEnd
-from protocols.ledger.proofs.state_tree import (
-    StateTree,
-    compute_digest,
-    count_chunks,
-    cut,
-    digest_state,
-    hash_chunks,
-)
 from protocols.messages import (
     CERTIFICATE_BYTES_MAX,
     CHECKPOINT_KIND,
@@ -32,6 +24,14 @@ from protocols.messages import (
     Checkpoint,
 )
 from protocols.pbft.committee import Committee
+from protocols.state_tree import (
+    StateTree,
+    compute_digest,
+    count_chunks,
+    cut,
+    digest_state,
+    hash_chunks,
+)
 from protocols.step import Snapshot, TransferBegun, Transferred
 
 SNAPSHOTS_OWN_MAX = 2

@@ -23,7 +23,7 @@ from econode.machine.syncing import sync_path, write_atomic
 from identity import keys
 from identity.errors import EconodeError, InvalidBytes, InvalidKey
 from node.client.unanswered import Unanswered
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.home.folder import HOME_MODE, Home, read_genesis
 from node.home.key_copy import note_key_copied
 from node.ledger import funding_notes

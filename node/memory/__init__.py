@@ -7,4 +7,6 @@ erased.
 Entries come from this node (`writer`) or from peers (`exchange`), and are stored by `logs`. `fold`
 derives which notes are live, and `index` indexes their words. `finder` answers reads and searches,
 which `ranking` orders.
+
+`meaning/` adds search by an embedding model.
 """

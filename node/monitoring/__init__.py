@@ -1,2 +1,4 @@
-"""Monitors a node: its metrics, alarms and traces, and the evidence that it has seen of other nodes
-cheating."""
+"""Shows a node to its owner: metrics, alarms, traces, and evidence of other nodes cheating.
+
+`partners/` lists the other owners' nodes, and `overview/` this node's credits and sales.
+"""

@@ -9,7 +9,6 @@ from node.ledger.epoch_ends import read_ends
 from node.ledger.ledger import Ledger
 from node.ledger.served import read_committed, read_previous_hash
 from protocols.ledger.proofs.light import EpochEnd
-from protocols.ledger.proofs.state_tree import StateTree
 from protocols.messages import (
     BATCHES_MAX,
     EPOCHS_OFFERED_MAX,
@@ -19,6 +18,7 @@ from protocols.messages import (
     OfferState,
 )
 from protocols.pbft.state_server import give_chunks
+from protocols.state_tree import StateTree
 from protocols.step import Serve, ServeBatches, ServeChunks, ServeOffer
 
 BYTES_MAX = FRAME_BYTES_MAX // 2

@@ -4,7 +4,7 @@ import re
 from functools import lru_cache
 from typing import Any
 
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.routes import core
 from node.routes.route import JSON_BYTES_MAX, Right, Route
 

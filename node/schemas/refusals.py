@@ -4,7 +4,7 @@ suggested fix."""
 from crdt.facts import Rejected
 from econode.errors import MORE_CREDITS
 from identity.errors import EconodeError
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.problem import Problem
 
 

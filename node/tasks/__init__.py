@@ -5,4 +5,7 @@ limits them to the available credits, and the node submits them to the committee
 read back from the node's ledger database, and its result is fetched from the nodes that hold it.
 Background services send decryption keys, count votes, copy slow tasks and explain failures.
 `commands` holds `econode task` and `econode run`.
+
+`jobs/` keeps the record and the budget of any larger piece of work, commands included. The other
+folders supply large `files/`, `forecasts/`, `wishes/` for missing sellers, and the `history/`.
 """

@@ -1,9 +1,9 @@
 """The file that proves an auction's result to anybody, offline.
 
-It holds the network's genesis, and a light proof (`protocols/ledger/proofs/light.py`) of the one ledger record
-(fact) that contains the result and all its inputs. The reader verifies the proof from an anchor: a
-committee that it already trusts. A reader without an anchor starts from the genesis in the file. It
-must then compare the genesis' digest, the network id, with the id that it expects.
+It holds the network's genesis, and a light proof (`protocols/ledger/proofs/light.py`) of the one
+ledger record (fact) that contains the result and all its inputs. The reader verifies the proof from
+an anchor: a committee that it already trusts. A reader without an anchor starts from the genesis in
+the file. It must then compare the genesis' digest, the network id, with the id that it expects.
 """
 
 from dataclasses import dataclass

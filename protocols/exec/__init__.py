@@ -1,1 +1,1 @@
-"""The rules for runs at a seller: their queue, their prices, and the dealing of sweeps."""
+"""The decisions about commands: a seller's bids, and the placing of sweeps and chains."""

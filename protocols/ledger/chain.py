@@ -14,13 +14,13 @@ from protocols.ledger.books import Books
 from protocols.ledger.company import awaits_company
 from protocols.ledger.members.membership import find_committee
 from protocols.ledger.operations.operation import Operation, StorageReceipt
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.ledger.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.ledger.state import EconomyState, OrderedOperation
 from protocols.ledger.task_rules.rows import make_task_row
 from protocols.pbft.application import Outcome
 from protocols.pbft.committee import Committee
 from protocols.pbft.pool import Request
+from protocols.state_tree import digest_state
 
 CheckReceipt = Callable[[bytes], tuple[bytes, StorageReceipt]]
 AfterBatch = Callable[[bytes, Sequence[Request], log.Entry, Sequence[Fact]], None]

@@ -42,7 +42,6 @@ from protocols.ledger.model import (
 )
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.polls.model import Poll
-from protocols.ledger.proofs.state_tree import STATE_BYTES_MAX
 from protocols.ledger.sampling import Spot
 from protocols.ledger.seat_model import SeatingRecord, dump_seating, load_seating
 from protocols.ledger.semantics import SUPPORTED, UnsupportedSemantics
@@ -59,6 +58,7 @@ from protocols.ledger.statefile_tables import (
 from protocols.ledger.tabs.store import HeldTab, HeldTabs
 from protocols.ledger.unbondings import Unbonding, Unbondings
 from protocols.pbft.committee import Committee
+from protocols.state_tree import STATE_BYTES_MAX
 
 VERSION = 4
 _FIELDS_WITHOUT_MAPS = ("balances", "accounts", "reputation", "nonces", "queued", "pacings")

@@ -61,7 +61,8 @@ class Application(Protocol):
         """Execute the batch at `position`, which is `get_position() + 1`."""
 
     def dump_state(self) -> bytes:
-        """The whole state. Checkpoints certify its `protocols.ledger.proofs.state_tree.digest_state`."""
+        """The whole state. Checkpoints certify its
+        `protocols.state_tree.digest_state`."""
 
     def load_state(self, data: bytes, position: int, head: bytes) -> None:
         """Load a state that another member's `dump_state` made at `position`, where the log has

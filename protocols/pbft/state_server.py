@@ -3,8 +3,8 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
-from protocols.ledger.proofs.state_tree import StateTree
 from protocols.messages import CHUNKS_PER_FETCH_MAX, AskState, FetchState, GiveState
+from protocols.state_tree import StateTree
 from protocols.step import ServeChunks, ServeOffer, Step
 
 if TYPE_CHECKING:

@@ -1,5 +1,5 @@
 """State transfer: how a member that is far behind gets the state instead of all batches (section
-4.6 of Castro and Liskov's paper, with the tree of `protocols/ledger/proofs/state_tree.py`).
+4.6 of Castro and Liskov's paper, with the tree of `protocols/state_tree.py`).
 
     idle ──behind──► asking ──offers──► fetching ──last chunk──► the state is loaded
                        ▲                    │ no source is left
@@ -27,14 +27,6 @@ from identity import schema
 from identity.certificate import Certificate
 from identity.errors import InvalidBytes, InvalidCertificate, InvalidSchema
 from protocols.ledger.proofs.light import EpochEnd
-from protocols.ledger.proofs.state_tree import (
-    StateTree,
-    compute_digest,
-    count_chunks,
-    cut,
-    hash_chunks,
-    is_chunk,
-)
 from protocols.ledger.semantics import SUPPORTED
 from protocols.messages import (
     CERTIFICATE_BYTES_MAX,
@@ -52,6 +44,14 @@ from protocols.pbft.committee import Committee
 from protocols.pbft.epoch import Entry, note_end
 from protocols.pbft.followed import Followed
 from protocols.pbft.followers import FOLLOWERS_MAX
+from protocols.state_tree import (
+    StateTree,
+    compute_digest,
+    count_chunks,
+    cut,
+    hash_chunks,
+    is_chunk,
+)
 from protocols.step import ChunkFetched, Fault, Persist, Send, Step, TransferBegun, Transferred
 
 if TYPE_CHECKING:

@@ -7,9 +7,9 @@ stable again and ordering stops.
 
 from dataclasses import dataclass
 
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.messages import Checkpoint
 from protocols.pbft.application import Application
+from protocols.state_tree import digest_state
 
 WINDOW_CHECKPOINTS = 2
 """A primary may propose at most this many checkpoint intervals (one "window") beyond the last

@@ -26,7 +26,6 @@ from node.agents.work.hirers import Hirers
 from node.api.server import Api, bind
 from node.extras.auctions.service import AuctionService
 from node.extras.cells.service import CellService
-from node.extras.data.service import DataService
 from node.extras.hooks.book import HookBook
 from node.extras.market.service import MarketService
 from node.extras.market.variables import VariableService
@@ -37,6 +36,7 @@ from node.home.folder import Home, NodeInfo
 from node.monitoring.partners.awards import AwardBook
 from node.monitoring.partners.schemas import Awards, Standings
 from node.monitoring.partners.standings import StandingView
+from node.network.data.service import DataService
 from node.pages import cut_page
 from node.problem import Problem, not_found
 from node.schemas import service

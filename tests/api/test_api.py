@@ -330,7 +330,7 @@ async def test_a_port_in_use_is_named(nursery, served):
 
 def _read_sources():
     folder = Path(node.api.__file__).parent
-    paths = [*folder.rglob("*.py"), *folder.parent.glob("features/*/*/handlers.py")]
+    paths = [*folder.rglob("*.py"), *folder.parent.rglob("handlers.py")]
     return "".join(path.read_text() for path in paths)
 
 

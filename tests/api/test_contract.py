@@ -47,8 +47,8 @@ LEFT_OUT = {
         "/v1/memory/events",
     ): "it does not end: tests/memory/test_on_nodes.py reads it",
     ("GET", "/v1/events"): "it does not end: tests/api/test_api.py reads it",
-    ("GET", "/v1/views/events"): "it does not end: tests/extras/data/test_api.py reads it",
-    ("GET", "/v1/data/events"): "it does not end: tests/extras/data/test_api.py reads it",
+    ("GET", "/v1/views/events"): "it does not end: tests/network/data/test_api.py reads it",
+    ("GET", "/v1/data/events"): "it does not end: tests/network/data/test_api.py reads it",
 }
 IN_VAIN = (":not-arrived", ":too-few-copies")
 """A request may wait for a made-up note, or for members that its space lacks."""

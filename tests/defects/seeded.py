@@ -32,7 +32,7 @@ DEFECTS: dict[str, Defect] = {
             "()",
         ),
     ),
-    "economy/test_reopenings.py::test_what_was_sent_before_arrives_once": make(
+    "ledger/rules/test_reopenings.py::test_what_was_sent_before_arrives_once": make(
         "border_closed_for_good",
         "no quorum opens a border that nobody renewed in time",
         (
@@ -41,7 +41,7 @@ DEFECTS: dict[str, Defect] = {
             "if False:",
         ),
     ),
-    "node/test_links.py::test_who_is_allowed_later_is_answered_over_the_connection_there_is": make(
+    "network/links/test_links.py::test_who_is_allowed_later_is_answered_over_its_connection": make(
         "newcomer_unanswered",
         "who connected before its account was paid is heard and never answered",
         ("node.network.links.transport:Transport._serve", "self._on_connected(peer)", "pass"),
@@ -55,7 +55,7 @@ DEFECTS: dict[str, Defect] = {
             "if True:",
         ),
     ),
-    "economy/test_retries.py::test_a_task_outlasts_what_is_away_for_a_while": make(
+    "ledger/rules/test_retries.py::test_a_task_outlasts_what_is_away_for_a_while": make(
         "rounds_used_up_at_once",
         "a service that is away for seconds costs a task all its rounds",
         ("protocols.ledger.task_rules.retries:end_round", "if not is_away:", "if True:"),

@@ -1,6 +1,5 @@
 """The pages, headings and files that the manual refers to exist, and its lists are complete."""
 
-import importlib
 import re
 
 import pytest
@@ -34,21 +33,9 @@ def test_links_and_named_files_are_there(page):
     assert broken == []
 
 
-def test_the_architecture_is_short_and_its_files_are_there():
+def test_the_architecture_is_short():
     text = (ROOT / "ARCHITECTURE.md").read_text()
     assert len([word for word in text.split() if word != "|"]) <= 1_200
-    short = re.findall(r"`((?:exec|runs|calls)/[\w/]+\.py)`", text)
-    assert len(short) > 10
-    assert [name for name in short if not list(ROOT.glob(f"node/features/*/{name}"))] == []
-    assert [x for x in re.findall(r"`(econode/[\w/.]*)`", text) if not (ROOT / x).exists()] == []
-
-
-def test_a_folder_without_a_group_stops_the_generator(monkeypatch):
-    monkeypatch.syspath_prepend(ROOT / "docs")
-    page = importlib.import_module("architecture_page")
-    monkeypatch.delitem(page.FOLDERS["node"], "operation")
-    with pytest.raises(SystemExit, match="node/maintenance, node/monitoring"):
-        page.render()
 
 
 def test_the_index_links_to_every_page():

@@ -68,7 +68,7 @@ def test_structs_with_defaults_of_their_own_have_a_table():
 
 
 def test_reasons_of_refusals_are_told():
-    files = (ROOT / "protocols" / "economy").rglob("*.py")
+    files = (ROOT / "protocols" / "ledger").rglob("*.py")
     reasons = {reason for path in files for reason in REFUSED.findall(path.read_text())}
     assert len(reasons) > 100
     table = (ROOT / "docs" / "spec" / "protocol-tables.md").read_text(encoding="utf-8")

@@ -15,8 +15,8 @@ from functools import partial
 from pathlib import Path
 
 import trio
-from node.links.framing import cut_frames
 
+from node.network.links.framing import cut_frames
 from tests.fuzz.judge import take
 from tests.fuzz.mutate import join_frames
 from tests.fuzz.reached import trace_lines

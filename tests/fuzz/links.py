@@ -1,4 +1,4 @@
-"""What `node/network/links` and `node/network/nearby` read of peers and of strangers, without any socket.
+"""What `node/network/` reads of peers and of strangers, without any socket.
 
 The checks that hold whatever arrives stand here as assertions.
 """

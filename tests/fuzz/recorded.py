@@ -13,7 +13,6 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
 from protocols.ledger.proofs.light import EpochEnd, prove_items
-from protocols.ledger.proofs.state_tree import StateTree, compute_digest, cut, hash_chunks
 from protocols.messages import (
     CHECKPOINT_KIND,
     PREPARE_KIND,
@@ -29,6 +28,7 @@ from protocols.messages import (
 )
 from protocols.pbft.state_server import give_chunks
 from protocols.router import encode_frame
+from protocols.state_tree import StateTree, compute_digest, cut, hash_chunks
 from protocols.step import Executed, ServeChunks, Step
 from tests.fuzz.vectors import load_trace
 

@@ -41,10 +41,10 @@ from protocols.ledger.evidence import Evidence, encode_file
 from protocols.ledger.proofs.archive import CertificateRecord, LogsHeader, RecordWriter
 from protocols.ledger.proofs.light import make_anchor
 from protocols.ledger.proofs.light_state import StateBundle, encode_state
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.membership.invitation import Contact, Invitation, write_line
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
 from protocols.network.presence import Presence, sign_presence
+from protocols.state_tree import digest_state
 from protocols.tasks.votes.answers import parse_form, read_output
 from tests.fuzz import recorded
 from tests.fuzz.mutate import join_frames

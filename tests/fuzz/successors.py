@@ -8,7 +8,6 @@ from devnet.vectors.scenarios.successors import make_predecessor
 from identity import schema
 from protocols.ledger.proofs.light_state import StateBundle
 from protocols.ledger.proofs.proof_file import wrap
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.ledger.requests import parse_request
 from protocols.ledger.successor import proof
 from protocols.ledger.successor.founding import make_successor
@@ -20,6 +19,7 @@ from protocols.messages import (
     CommittedBatch,
     compute_batch_digest,
 )
+from protocols.state_tree import digest_state
 
 get_village = cache(make_predecessor)
 

@@ -23,7 +23,6 @@ from protocols.ledger.operations.operation import (
     TaskSpec,
     Transfer,
 )
-from protocols.ledger.proofs.state_tree import StateTree, cut, digest_state, hash_chunks
 from protocols.ledger.requests import parse_request
 from protocols.messages import (
     CHECKPOINT_KIND,
@@ -33,6 +32,7 @@ from protocols.messages import (
     compute_batch_digest,
 )
 from protocols.pbft.committee import Committee
+from protocols.state_tree import StateTree, cut, digest_state, hash_chunks
 from protocols.step import ChunkFetched, Snapshot, TransferBegun, Transferred
 
 CREATED_MS = 1_700_000_000_000

@@ -22,8 +22,8 @@ from protocols.genesis import Genesis
 from protocols.ledger.operations.operation import Offer
 from protocols.ledger.proofs.light import StaleAnchor, make_anchor
 from protocols.ledger.proofs.light_state import decode_state, encode_state
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
+from protocols.state_tree import digest_state
 from protocols.step import Snapshot
 from tests.ledger.network import CREATED_MS, KEYS, MEMBERS, Network
 

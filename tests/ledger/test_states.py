@@ -20,8 +20,8 @@ from node.problem import Problem
 from node.services.reputation import Explainer
 from node.services.stake_facts import StakeFactsReader
 from protocols.ledger.chain import Chain
-from protocols.ledger.proofs.state_tree import STATE_CHUNK_BYTES, is_chunk
 from protocols.messages import Batches, GiveState, OfferState
+from protocols.state_tree import STATE_CHUNK_BYTES, is_chunk
 from protocols.step import ServeBatches, ServeChunks, ServeOffer
 from tests.ledger.network import MEMBERS, Network
 from tests.ledger.peer_logs import PeerLogs as NoPeers

@@ -21,6 +21,7 @@ STORED_NAMES = {
     "econode.file_list.NamedFile": "econode.formats.file_list",
     "econode.files.AsyncFiles": "econode.client.files",
     "econode.lease.Lease": "econode.client.lease",
+    "econode.offering.Capability": "econode.agents.offering",
     "econode.runs.progress": "econode.agents.runs",
     "econode.script.ScriptResult": "econode.formats.script",
     "econode.subject.Subject": "econode.formats.subject",
@@ -102,6 +103,15 @@ def test_a_stored_name_is_found_in_a_program_that_imports_nothing_else(lookup):
     assert done.stdout == "True\n" * len(STORED_NAMES), done.stderr
 
 
+def test_a_class_is_found_in_the_package_that_the_reference_gave():
+    from econode.pool.pending import AsyncResult
+    from econode.pool.pickling import Shared
+
+    from econode.functions import pending, pickling
+
+    assert (AsyncResult, Shared) == (pending.AsyncResult, pickling.Shared)
+
+
 def test_a_stored_actor_imports_a_module_by_its_stored_name():
     source = (
         "import econode\nfrom econode.counter import Count\n"
@@ -113,7 +123,9 @@ def test_a_stored_actor_imports_a_module_by_its_stored_name():
     assert ClassProgram(program, b"old").methods == ["count"]
 
 
-@pytest.mark.parametrize("name", ["econode.blobs", "node.driver", "econode.client.files.lease"])
+@pytest.mark.parametrize(
+    "name", ["econode.blobs", "node.driver", "econode.client.files.lease", "econode.pool.executor"]
+)
 def test_no_other_former_module_is_found(name):
     with pytest.raises(ModuleNotFoundError):
         __import__(name)

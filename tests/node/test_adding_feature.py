@@ -47,7 +47,9 @@ def copy_with_pulse(root: Path) -> None:
         (root / path).parent.mkdir(exist_ok=True)
         (root / path).write_text(text)
     names, client = (root / path for path in LINES)
-    names.write_text(names.read_text().replace(",\n)\n", f",\n{LINES['node/features.py']})\n", 1))
+    names.write_text(
+        names.read_text().replace(",\n)\n", f",\n{LINES['node/feature_list.py']})\n", 1)
+    )
     client.write_text(f"{client.read_text()}\n{LINES['econode/async_node.py']}")
     run_python(root, "tools/generate_blocking.py")
 

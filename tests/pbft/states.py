@@ -5,9 +5,9 @@ from devnet.sim.disk import answer_from
 from identity import schema
 from identity.certificate import Certificate
 from protocols.ledger.proofs.light import EpochEnd, prove_items, read_ended
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.messages import Checkpoint, GiveState, OfferState
 from protocols.pbft.application import Application
+from protocols.state_tree import digest_state
 from protocols.step import (
     ChunkFetched,
     EndsProven,

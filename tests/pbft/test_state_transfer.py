@@ -12,18 +12,6 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.errors import InvalidBytes
-from protocols.ledger.proofs.state_tree import (
-    CHUNKS_MAX,
-    PATH_MAX,
-    STATE_BYTES_MAX,
-    STATE_CHUNK_BYTES,
-    StateTree,
-    compute_digest,
-    cut,
-    digest_state,
-    hash_chunks,
-    is_chunk,
-)
 from protocols.messages import (
     CHECKPOINT_KIND,
     CHUNKS_PER_FETCH_MAX,
@@ -39,6 +27,18 @@ from protocols.pbft.checkpoint import SNAPSHOT_CHECKPOINTS, Diverged
 from protocols.pbft.state_server import BURST_CHUNKS
 from protocols.pbft.state_transfer import CHUNK_TIMEOUT_MS, OFFER_WAIT_MS
 from protocols.router import decode_frame, encode_frame
+from protocols.state_tree import (
+    CHUNKS_MAX,
+    PATH_MAX,
+    STATE_BYTES_MAX,
+    STATE_CHUNK_BYTES,
+    StateTree,
+    compute_digest,
+    cut,
+    digest_state,
+    hash_chunks,
+    is_chunk,
+)
 from protocols.step import Step
 from tests.pbft.world import CHECKPOINT_BATCHES, COMMITTEE, NETWORK, Node, World
 

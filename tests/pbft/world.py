@@ -21,7 +21,6 @@ from protocols.ledger.operations.operation import (
     Operation,
     Transfer,
 )
-from protocols.ledger.proofs.state_tree import STATE_BYTES_MAX, digest_state
 from protocols.ledger.requests import parse_request
 from protocols.messages import (
     VOTE_TYPES,
@@ -38,6 +37,7 @@ from protocols.pbft.core import Core
 from protocols.pbft.pool import Request
 from protocols.pbft.trail import Trail
 from protocols.router import Router, Seat, decode_frame, encode_frame, pack_votes
+from protocols.state_tree import STATE_BYTES_MAX, digest_state
 from protocols.step import (
     Executed,
     Persist,

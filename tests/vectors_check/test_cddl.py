@@ -43,6 +43,7 @@ OUTSIDE_THE_SCHEMA = {
         "protocols.extras.graphs.",
         "protocols.ledger.growth.",
         "protocols.memory.documents",
+        "protocols.tasks.wishes.",
     ),
     "JSON of models' servers": ("protocols.calls.metering.", "protocols.calls.message_lines."),
     "MessagePack, which is never signed": ("protocols.exec.",),

@@ -30,8 +30,8 @@ from identity import envelope, schema
 from node.cli import run
 from protocols.calls.messages import decode_call_message
 from protocols.ledger.operations.operation import AnyBody, decode_operation
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.ledger.semantics import SUPPORTED
+from protocols.state_tree import digest_state
 
 FOLDER = Path(__file__).resolve().parent.parent / "vectors"
 NEEDED = {

@@ -35,7 +35,6 @@ from protocols.ledger.operations.operation import (
     StorageReceipt,
     TaskSpec,
 )
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.ledger.requests import parse_request
 from protocols.messages import (
     CHECKPOINT_KIND,
@@ -44,6 +43,7 @@ from protocols.messages import (
     Commit,
     compute_batch_digest,
 )
+from protocols.state_tree import digest_state
 from protocols.step import Snapshot
 
 MEMBERS = 4

@@ -16,8 +16,8 @@ from devnet.sim.market.crowd import CAPABILITY, MEMBERS, Crowd
 from protocols.ledger.briefs.briefer import Briefer
 from protocols.ledger.briefs.messages import WantBriefs
 from protocols.ledger.operations.operation import Offer
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.router import encode_frame
+from protocols.state_tree import digest_state
 
 _TASKS_AT_ONCE = 32
 

@@ -13,7 +13,8 @@ from protocols.extras.actors.step import Standing
 
 
 class MemoryStore:
-    """Implements `protocols.extras.actors.step.Store` with dicts, and a copy of them as last synced."""
+    """Implements `protocols.extras.actors.step.Store` with dicts, and a copy of them as last
+    synced."""
 
     def __init__(self) -> None:
         self.standings: dict[bytes, Standing] = {}

@@ -30,11 +30,11 @@ from identity.keys import PrivateKey
 from protocols.genesis import Genesis, compute_committee_id
 from protocols.ledger.chain import Chain
 from protocols.ledger.operations.receipts import check_receipt
-from protocols.ledger.proofs.state_tree import compute_digest, is_chunk
 from protocols.ledger.requests import parse_request
 from protocols.messages import compute_batch_digest
 from protocols.pbft.committee import Committee
 from protocols.pbft.pool import Request
+from protocols.state_tree import compute_digest, is_chunk
 
 
 class WrongResult(InvalidBytes):

@@ -40,14 +40,14 @@ from devnet.vectors.form import Layer, Setting, VectorFile
 from devnet.vectors.generators.draft import Draft, make_file
 from identity import schema
 from protocols.genesis import compute_committee_id
-from protocols.ledger.proofs.state_tree import (
+from protocols.messages import compute_batch_digest
+from protocols.state_tree import (
     STATE_CHUNK_BYTES,
     StateTree,
     compute_digest,
     cut,
     hash_chunks,
 )
-from protocols.messages import compute_batch_digest
 
 TASK = digest("task")
 SALT = digest("salt")

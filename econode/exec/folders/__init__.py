@@ -2,9 +2,8 @@
 
 `econode.project` has the rules. `econode.exec.formats.manifest` explains chunks and recipes.
 
-At the buyer, `consent` finds the `scope` that a seller may get, and `scanning` lists it. A
-`baseline` records what a run started from. `delivery` downloads the run's changes, and after
-`judging` passes each to `placing` or to `held`. `accepting` applies held changes later.
+At the buyer, `sending/` lists the `scope` that a seller may get. A `baseline` records what a run
+started from, and `receiving/` applies the run's changes. `git/` stands in for the repository.
 
 `node.exec.folders` has the seller's side.
 """

@@ -72,11 +72,11 @@ class Summary(msgspec.Struct, frozen=True):
 @cache
 def _identify_rules() -> str:
     """A digest of the code that decides what is listed. A later release may be stricter."""
-    package = Path(__file__).parent
+    package, top = Path(__file__).parent, Path(__file__).parents[2]
     searches = ["secret_files.py", "environment_secrets.py", "filtering.py", "file_kinds.py"]
     searches.append("ignoring.py")
-    paths = [*sorted(package.glob("*.py")), *(package.parent / "project" / x for x in searches)]
-    paths.append(package.parent / "plain_text.py")
+    paths = [*sorted(package.glob("*.py")), *(top / "project" / x for x in searches)]
+    paths.append(top / "plain_text.py")
     return hashlib.sha256(b"".join(map(Path.read_bytes, paths))).hexdigest()
 
 

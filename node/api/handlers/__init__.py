@@ -1,4 +1,4 @@
 """HTTP handlers for the core of the node's local API, such as status, balances and access tokens.
 
-The handlers of each feature are in its folder under `node/features/`.
+The handlers of each feature are in its own folder.
 """

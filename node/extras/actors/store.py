@@ -51,8 +51,8 @@ class _Changes(msgspec.Struct, array_like=True):
 class ActorStore:
     """Stores this node's replicas of actors (stateful programs) in SQLite.
 
-    It implements `protocols.extras.actors.step.Store`. Methods raise sqlite3.Error, OSError, InvalidSchema
-    and Problem.
+    It implements `protocols.extras.actors.step.Store`. Methods raise sqlite3.Error, OSError,
+    InvalidSchema and Problem.
     """
 
     def __init__(self, path: Path) -> None:

@@ -2,8 +2,8 @@
 results, and resumes after a restart.
 
 Each signed operation is stored before it is sent. After a restart the log shows its outcome, so no
-task is opened twice. protocols/extras/graphs/walk.py decides which tasks may be opened, and what follows
-when one fails.
+task is opened twice. protocols/extras/graphs/walk.py decides which tasks may be opened, and what
+follows when one fails.
 """
 
 import logging

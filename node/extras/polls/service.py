@@ -18,11 +18,11 @@ from crdt.facts.polls import BallotsCounted, DelegateNamed, PollTerms
 from identity import schema
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
-from node.extras.data.service import DataService
 from node.extras.polls import schemas
 from node.extras.polls.views import read_polls
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.network.data.service import DataService
 from node.place import NodeContext
 from node.problem import Problem, ambiguous, not_found
 from node.schemas.refusals import explain_reason

@@ -1,7 +1,6 @@
 """Runs buyers' Python functions on a seller's machine as ordinary CPython code, in a sandbox.
 
-`environments` installs the packages that a function needs. `process` starts the sandbox and
-enforces its limits. Inside it, `child` confines itself with Landlock and seccomp (`confinement`,
-`system_calls`), reads pickled arguments from one pipe, and writes results to another. `workspace`
+`process` starts the sandbox and enforces its limits. Inside it, `child` confines itself by
+`node.sandbox`, reads pickled arguments from one pipe, and writes results to another. `workspace`
 moves files in and out, and `fitness` tests whether this machine can run the sandbox.
 """

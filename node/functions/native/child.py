@@ -33,7 +33,7 @@ from importlib import import_module, machinery
 from typing import Any, BinaryIO, NoReturn
 
 if __name__ == "__main__":
-    sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
+    sys.path.append(os.path.abspath(os.path.join(__file__, "../../../..")))  # holds `node`
 
 from econode import values
 from econode.runtime.failures import FAILURES

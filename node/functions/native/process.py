@@ -75,7 +75,7 @@ def _list_python_folders(executable: str) -> list[Path]:
     prefixes.append(Path(sys.base_prefix))  # it may be a link, which Python does not resolve
     parts = ("bin", "lib", "lib64", "ssl", "pyvenv.cfg")
     folders = [prefix / part for prefix in prefixes for part in parts]
-    return [*folders, Path(econode.__file__).parent, Path(child.__file__).parent]
+    return [*folders, *(Path(str(x.__file__)).parent for x in (econode, child, confinement))]
 
 
 class LandlockSandbox(Sandbox):

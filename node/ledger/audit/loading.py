@@ -31,8 +31,8 @@ from protocols.ledger.proofs.archive import (
     StateRecord,
     read_records,
 )
-from protocols.ledger.proofs.state_tree import count_chunks
 from protocols.pbft.committee import Committee
+from protocols.state_tree import count_chunks
 from protocols.step import ChunkFetched, TransferBegun, Transferred
 
 

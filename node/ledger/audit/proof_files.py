@@ -1,4 +1,5 @@
-"""Verifies saved API responses that carry a proof (`node/ledger/audit/proven.py`), and result files."""
+"""Verifies saved API responses that carry a proof (`node/ledger/audit/proven.py`), and result
+files."""
 
 import hashlib
 from collections.abc import Collection

@@ -1,8 +1,8 @@
 """Builds light proofs from this node's ledger file, without writing to it.
 
-A light proof (`protocols/ledger/proofs/light.py`) shows facts of a committee's log to someone who has only the
-genesis. It holds the facts with their Merkle paths, a quorum's certificate, and the proof of each
-change of members (the end of an epoch) before them.
+A light proof (`protocols/ledger/proofs/light.py`) shows facts of a committee's log to someone who
+has only the genesis. It holds the facts with their Merkle paths, a quorum's certificate, and the
+proof of each change of members (the end of an epoch) before them.
 """
 
 import sqlite3

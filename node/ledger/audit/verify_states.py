@@ -1,15 +1,16 @@
-"""Verifies the snapshots of a committee's state in a ledger file, for `node.ledger.audit.verify`."""
+"""Verifies the snapshots of a committee's state in a ledger file, for
+`node.ledger.audit.verify`."""
 
 import sqlite3
 from collections.abc import Callable, Sequence
 
 from identity.errors import EconodeError, InvalidSchema
 from node.ledger.states import StoredState
-from protocols.ledger.proofs.state_tree import StateTree, cut, digest_state, hash_chunks
 from protocols.ledger.semantics import UnsupportedSemantics
 from protocols.messages import Checkpoint
 from protocols.pbft.application import Application
 from protocols.pbft.committee import Committee
+from protocols.state_tree import StateTree, cut, digest_state, hash_chunks
 
 Add = Callable[[str, str, str], None]
 """Reports a problem; takes the table, the row and a description."""

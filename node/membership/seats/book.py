@@ -30,8 +30,8 @@ class SeatBook:
 
     def find_gatekeeper(self) -> bytes | None:
         """The founder who decides alone who may join a small committee; None if nobody does. See
-        `protocols.membership.seats.find_gatekeeper`. Only the network's first committee can have one, since
-        later committees begin with four members.
+        `protocols.membership.seats.find_gatekeeper`. Only the network's first committee can have
+        one, since later committees begin with four members.
         """
         if self._node.main.chain.state.books.has_seats_by_consent:
             return None

@@ -2,9 +2,9 @@
 decisions come from commands and invitations.
 
 A network's rules may let any account with enough bond join. While such a committee is small, its
-founder acts as gatekeeper (`protocols/membership/seats.py`): this module answers applicants, and drops the
-join operations of those that the founder has not admitted, before they reach consensus. If the
-rules require the members' consent instead, `steward.py` submits the decisions as votes.
+founder acts as gatekeeper (`protocols/membership/seats.py`): this module answers applicants, and
+drops the join operations of those that the founder has not admitted, before they reach consensus.
+If the rules require the members' consent instead, `steward.py` submits the decisions as votes.
 """
 
 import logging

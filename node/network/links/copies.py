@@ -1,7 +1,7 @@
 """Notices that a copy of this node's home is running, and helps peers to notice theirs.
 
-`protocols/network/copies.py` explains the tokens. They travel on a stream of their own, which peers of
-earlier releases decline.
+`protocols/network/copies.py` explains the tokens. They travel on a stream of their own, which peers
+of earlier releases decline.
 """
 
 import logging

@@ -6,9 +6,9 @@ a connection frees its slot when it ends (py-libp2p 0.8.1 never frees the slot o
 connection, so 250 reconnects lock everybody out).
 
 Committee members ("reserved") never lose slots to others. Accounts have their own budget
-(`node/network/links/accounts.py`), and so have strangers, the peers without an account. When the strangers'
-budget is full the oldest is disconnected, and likewise for unfinished handshakes. A flood therefore
-costs the flooder's own connections.
+(`node/network/links/accounts.py`), and so have strangers, the peers without an account. When the
+strangers' budget is full the oldest is disconnected, and likewise for unfinished handshakes. A
+flood therefore costs the flooder's own connections.
 """
 
 import logging

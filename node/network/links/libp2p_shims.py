@@ -2,25 +2,25 @@
 
 `install()` applies them once and refuses another version, so that an upgrade is noticed: go through
 the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass can express stands in
-`node/network/links/yamux.py` (muxer), `node/network/links/host.py` (swarm, tasks) and `node/network/links/gossip.py`
-(pubsub).
+`node/network/links/yamux.py` (muxer), `node/network/links/host.py` (swarm, tasks) and
+`node/network/links/gossip.py` (pubsub).
 
 | symbol replaced | the trap |
 |---|---|
-| `muxer_multistream.Yamux` | named directly, `muxer_opt` is ignored; see `node/network/links/yamux.py` |
-| `TrioTCPStream.__init__`, `.read` | a socket read for each Noise length, one for each body |
-| `TrioTCPStream.get_remote_address` | returns None for IPv6 |
-| `multiselect_communicator.read_delim` | no bound: a stranger's protocol name of any size |
-| `serialization.key_type_to_public_key_deserializer` | to check one RSA key may take 4 ms or more |
-| `tcp._set_reuse_flags` | SO_REUSEPORT lets two processes share one port without an error |
-| `swarm.DNSResolver` | unused, and fails without a name server; see `node/network/links/names.py` |
-| `SwarmConn._handle_muxed_stream` | an exception in any stream handler ends the whole service |
-| `swarm_connection.logging` | logs to the root logger, which installs a handler on stderr |
-| `pubsub.RpcQueue`, `SUBSCRIPTION_CHANNEL_SIZE` | queues of 32, of any size, that drop silently |
-| `pubsub.signature_validator` | penalizes no peer, so `node/network/links/gossip.py` checks instead |
-| `pubsub/gossipsub.maybe_consume_signed_record` | verifies and keeps any peer's addresses |
-| `pubsub/gossipsub.env_to_send_in_RPC` | parses all own addresses again for each message |
-| logger `libp2p` | `propagate` is off and it has no handler: warnings go unseen |
+| `muxer_multistream.Yamux` | named directly, `muxer_opt` is ignored; see
+`node/network/links/yamux.py` | | `TrioTCPStream.__init__`, `.read` | a socket read for each Noise
+length, one for each body | | `TrioTCPStream.get_remote_address` | returns None for IPv6 | |
+`multiselect_communicator.read_delim` | no bound: a stranger's protocol name of any size | |
+`serialization.key_type_to_public_key_deserializer` | to check one RSA key may take 4 ms or more | |
+`tcp._set_reuse_flags` | SO_REUSEPORT lets two processes share one port without an error | |
+`swarm.DNSResolver` | unused, and fails without a name server; see `node/network/links/names.py` | |
+`SwarmConn._handle_muxed_stream` | an exception in any stream handler ends the whole service | |
+`swarm_connection.logging` | logs to the root logger, which installs a handler on stderr | |
+`pubsub.RpcQueue`, `SUBSCRIPTION_CHANNEL_SIZE` | queues of 32, of any size, that drop silently | |
+`pubsub.signature_validator` | penalizes no peer, so `node/network/links/gossip.py` checks instead |
+| `pubsub/gossipsub.maybe_consume_signed_record` | verifies and keeps any peer's addresses | |
+`pubsub/gossipsub.env_to_send_in_RPC` | parses all own addresses again for each message | | logger
+`libp2p` | `propagate` is off and it has no handler: warnings go unseen |
 """
 
 import importlib.metadata

@@ -284,7 +284,8 @@ class Link:
     async def _retry_direct_dials(self, host: Host) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.
 
-        A direct connection closes the relayed ones (`node/network/links/host.py`), which ends this task.
+        A direct connection closes the relayed ones (`node/network/links/host.py`), which ends this
+        task.
         """
         try:
             while True:

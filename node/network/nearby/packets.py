@@ -1,6 +1,7 @@
 """Writes and reads mDNS packets: the query for Econode nodes, and a node's response.
 
-The response's TXT record holds a signed statement (`protocols/network/presence.py`), cut into strings.
+The response's TXT record holds a signed statement (`protocols/network/presence.py`), cut into
+strings.
 """
 
 from collections.abc import Iterable, Iterator

@@ -1,8 +1,8 @@
 """Transfers blobs (tasks' inputs and results) between peers.
 
-Runs the state machine of `protocols/network/blobs.py` with the blob store and the connections. A sender
-offers a blob, and the receiver requests its chunks with "want" messages. Peers' messages wait in a
-bounded queue for one task, so a slow disk delays blobs but never consensus.
+Runs the state machine of `protocols/network/blobs.py` with the blob store and the connections. A
+sender offers a blob, and the receiver requests its chunks with "want" messages. Peers' messages
+wait in a bounded queue for one task, so a slow disk delays blobs but never consensus.
 
 A small blob is sent right after its offer, which saves the receiver's want. A receiver that has
 already sent the want ignores the second copy.

@@ -25,7 +25,7 @@ from typing import BinaryIO
 from crdt.facts.tasks import FileRef
 from econode.machine.syncing import begin_sync
 from identity.errors import EconodeError
-from protocols.ledger.proofs.state_tree import StateTree, begin_leaf
+from protocols.state_tree import StateTree, begin_leaf
 from protocols.tasks.files.messages import FileChunk
 from protocols.tasks.files.tree import (
     CHUNK_BYTES,

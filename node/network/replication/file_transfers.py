@@ -1,8 +1,8 @@
 """Transfers tasks' large files between peers, in chunks.
 
-Fetches files with `protocols/tasks/files/fetching.py`, serves chunks, and on a committee member stores
-("holds") the files that others ask it to. Disk access runs in threads, so a slow disk delays no
-vote.
+Fetches files with `protocols/tasks/files/fetching.py`, serves chunks, and on a committee member
+stores ("holds") the files that others ask it to. Disk access runs in threads, so a slow disk delays
+no vote.
 
 A file's root is a secret that lets its holder fetch the file, until a task publishes it. A file
 that has recipients in the `RecipientBook` goes only to those, and to the parties of its tasks.

@@ -8,9 +8,9 @@ import logging
 
 import trio
 
-from node.extras.data.service import DataService
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.network.data.service import DataService
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.refusals import explain_reason

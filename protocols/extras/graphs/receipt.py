@@ -42,8 +42,8 @@ class Made(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
 class Receipt(msgspec.Struct, frozen=True, forbid_unknown_fields=True, kw_only=True):
     """A graph's receipt. `tasks` are by step. `blobs` are those needed to rebuild the inputs, and
-    the final results. `proofs` are light proofs (`protocols/ledger/proofs/light.py`). `packs` has the
-    concatenated leaves of each pack's Merkle tree. Bytes are base64.
+    the final results. `proofs` are light proofs (`protocols/ledger/proofs/light.py`). `packs` has
+    the concatenated leaves of each pack's Merkle tree. Bytes are base64.
     """
 
     about: Literal["graph"] = "graph"

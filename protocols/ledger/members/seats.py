@@ -3,9 +3,9 @@ waits as a candidate until a vote seats it.
 
 Admission says who may have a seat, and a later vote says when. Only the members can see whether a
 candidate is connected, so each votes for the candidates that it finds ready
-(`protocols/membership/seating.py`). Candidates are seated only if the committee then has at least four
-members, or in exchange for members: a committee of two or three needs all its members, so it stalls
-more often than a committee of one.
+(`protocols/membership/seating.py`). Candidates are seated only if the committee then has at least
+four members, or in exchange for members: a committee of two or three needs all its members, so it
+stalls more often than a committee of one.
 """
 
 from collections import Counter

@@ -25,8 +25,8 @@ from identity import cbor, schema
 from identity.errors import InvalidCbor, InvalidSchema
 from identity.schema import U63, CommitteeId, Digest, Key, TimeMs
 from protocols.ledger.proofs.light import EpochEnd
-from protocols.ledger.proofs.state_tree import CHUNKS_MAX, STATE_BYTES_MAX, STATE_CHUNK_BYTES
 from protocols.messages import BATCH_OPERATIONS_MAX, CERTIFICATE_BYTES_MAX, FRAME_BYTES_MAX
+from protocols.state_tree import CHUNKS_MAX, STATE_BYTES_MAX, STATE_CHUNK_BYTES
 
 VERSION: Literal[1] = 1
 RECORD_BYTES_MAX = 32 * 1024 * 1024

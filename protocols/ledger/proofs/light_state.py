@@ -1,9 +1,9 @@
 """Light proofs of a committee's whole state (balances, scores, members), checked without its log.
 
 The client trusts an anchor: the members of one epoch. A proof (bundle) leads from there through the
-changes of membership, as in `protocols/ledger/proofs/light.py`, to the members who certified a checkpoint. The
-checkpoint holds the digest of the state (`protocols/ledger/proofs/state_tree.py`). docs/spec/protocol-light.md
-describes the bytes.
+changes of membership, as in `protocols/ledger/proofs/light.py`, to the members who certified a
+checkpoint. The checkpoint holds the digest of the state (`protocols/state_tree.py`).
+docs/spec/protocol-light.md describes the bytes.
 """
 
 from dataclasses import dataclass
@@ -24,9 +24,9 @@ from protocols.ledger.proofs.light import (
     follow_epochs,
 )
 from protocols.ledger.proofs.proof_file import unwrap, wrap
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.messages import CERTIFICATE_BYTES_MAX, CHECKPOINT_KIND, VOTE_BYTES_MAX, Checkpoint
 from protocols.pbft.committee import Committee
+from protocols.state_tree import digest_state
 
 FORMAT = "econode/light-state"
 VERSION = 1

@@ -1,6 +1,6 @@
 """A file as chunks under one Merkle root, and the members that are to hold it.
 
-The tree is that of `protocols.ledger.proofs.state_tree`, over larger chunks.
+The tree is that of `protocols.state_tree`, over larger chunks.
 """
 
 import hashlib

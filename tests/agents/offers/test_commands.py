@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-SERVER = Path(__file__).parents[2] / "serving" / "mcp_server.py"
+SERVER = Path(__file__).parents[1] / "serving" / "mcp_server.py"
 
 
 @pytest.mark.full

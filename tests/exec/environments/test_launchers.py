@@ -1,4 +1,4 @@
-"""A launcher prepares its environment at home. The real uv is tried in features/exec."""
+"""A launcher prepares its environment at home. The real uv is tried in exec."""
 
 import json
 import os

@@ -116,7 +116,7 @@ async def test_no_process_starts_where_signals_cannot_be_confined(tmp_path, monk
         "os.set_inheritable(c._add_filter(s.pack_steps([s.answer(s._ALLOW)]), 8), True);"
         "os.execv(sys.argv[1], sys.argv[1:])"
     )
-    first = f"import sys; sys.path.insert(0, {str(Path(child.__file__).parents[2])!r});{listen}"
+    first = f"import sys; sys.path.insert(0, {str(Path(child.__file__).parents[3])!r});{listen}"
     make_command = process.make_command
 
     def wrap(*arguments, **more):

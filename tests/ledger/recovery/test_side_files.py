@@ -2,7 +2,7 @@
 
 import pytest
 
-from node.features import import_from_features
+from node.feature_list import import_from_features
 from node.ledger.recovery.side_files import list_rewinders
 from tests.ledger.recovery.side_files import SCENES
 

@@ -13,9 +13,9 @@ from identity.errors import InvalidCertificate
 from protocols.ledger.operations.operation import LeaveCommittee
 from protocols.ledger.proofs import light
 from protocols.ledger.proofs.light_state import StateBundle
-from protocols.ledger.proofs.state_tree import digest_state
 from protocols.ledger.successor.proof import FinalProof, judge_history, replay_proof
 from protocols.messages import CHECKPOINT_KIND, Checkpoint
+from protocols.state_tree import digest_state
 from tests.fuzz.successors import prove
 
 LAST = 4

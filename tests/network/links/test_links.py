@@ -153,7 +153,7 @@ async def test_who_is_not_allowed_sends_nothing_and_others_are_not_disturbed():
             host.inbound.receive_nowait()
 
 
-async def test_who_is_allowed_later_is_answered_over_the_connection_there_is():
+async def test_who_is_allowed_later_is_answered_over_its_connection():
     allowed: set[bytes] = set()
     newcomer, host = make(1), make(2, allow=allowed.__contains__)
     async with running(newcomer, host):

@@ -8,7 +8,7 @@ from itertools import count
 import pytest
 
 from crdt.facts.tasks import FileRef
-from protocols.ledger.proofs.state_tree import StateTree, hash_chunks
+from protocols.state_tree import StateTree, hash_chunks
 from protocols.tasks.files import fetching
 from protocols.tasks.files.messages import FileAsk, FileChunk, FileHave
 from protocols.tasks.files.tree import CHUNK_BYTES, rank_holders

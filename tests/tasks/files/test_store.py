@@ -13,7 +13,7 @@ from identity.errors import InvalidSeal
 from node.network.replication import file_store
 from node.network.replication.file_store import Draft, FileStore, NoRoom
 from node.services.files import _copy, read_sealed
-from protocols.ledger.proofs.state_tree import StateTree, hash_chunks
+from protocols.state_tree import StateTree, hash_chunks
 from protocols.tasks.files.tree import CHUNK_BYTES
 
 MB = 1 << 20

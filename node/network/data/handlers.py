@@ -9,8 +9,8 @@ from node.api.bodies import answer
 from node.api.checks import Cursor, Name, PeerId, check_peer
 from node.api.feeds import feed_data
 from node.api.handlers.base import Handlers, handles
-from node.extras.data import routes
-from node.extras.data.schemas import KEYS_PER_PAGE_MAX
+from node.network.data import routes
+from node.network.data.schemas import KEYS_PER_PAGE_MAX
 
 
 class DataHandlers(Handlers):

@@ -27,7 +27,7 @@ from node.commands.common import (
     show,
 )
 from node.commands.reading import read_peer
-from node.extras.data.schemas import KEYS_PER_PAGE_MAX, DataChange, DataValue
+from node.network.data.schemas import KEYS_PER_PAGE_MAX, DataChange, DataValue
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient

@@ -10,9 +10,9 @@ from crdt import directory
 from crdt.directory import DATA_BYTES_MAX
 from crdt.items import VALUE_BYTES_MAX, Data
 from identity import keys
-from node.extras.data import schemas
-from node.extras.data.schemas import DataChange, sift_changes
-from node.extras.data.service import CHANGES_PER_READ, DataService
+from node.network.data import schemas
+from node.network.data.schemas import DataChange, sift_changes
+from node.network.data.service import CHANGES_PER_READ, DataService
 from node.problem import Problem
 from tests.ledger.peer_logs import PeerLogs
 
@@ -85,7 +85,7 @@ async def test_a_full_map_refuses_a_value_and_writes_nothing(monkeypatch):
 
 
 async def test_pages_of_values_and_keys_join(served, monkeypatch):
-    monkeypatch.setattr("node.extras.data.service.VALUES_PER_PAGE_MAX", 2)
+    monkeypatch.setattr("node.network.data.service.VALUES_PER_PAGE_MAX", 2)
     logs, authors = PeerLogs(ME), [bytes([n]) * 32 for n in range(5)]
     authors = sorted(keys.PrivateKey(author).public for author in authors)
     for author in authors:

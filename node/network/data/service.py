@@ -13,9 +13,9 @@ from crdt.items import Data, Item
 from crdt.replica import ReplicaFull
 from identity.errors import InvalidKey
 from identity.keys import compute_peer_id, parse_peer_id
-from node.extras.data import schemas
-from node.extras.data.schemas import VALUES_PAGE_BYTES_MAX, VALUES_PER_PAGE_MAX
 from node.ledger.views import PeerLogs
+from node.network.data import schemas
+from node.network.data.schemas import VALUES_PAGE_BYTES_MAX, VALUES_PER_PAGE_MAX
 from node.network.replication.outbox import OutboxFull
 from node.network.replication.peer_logs import LogClosed
 from node.problem import Problem

@@ -2,7 +2,7 @@
 its own signed log."""
 
 from crdt.items import VALUE_BYTES_MAX
-from node.extras.data import schemas
+from node.network.data import schemas
 from node.routes.route import EVENTS, Route
 
 SET = Route(

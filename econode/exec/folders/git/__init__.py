@@ -1,0 +1,1 @@
+"""Lets a run name its git commit, although the repository's history stays at the buyer."""

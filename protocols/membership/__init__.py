@@ -1,0 +1,1 @@
+"""Invitations, applications for a seat, a member's votes on them, and one owner's machines."""
