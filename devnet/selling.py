@@ -11,12 +11,12 @@ import trio
 from msgspec.structs import replace
 
 from devnet.manifest import Manifest, NodePlan, get_home
-from node.functions.native.fitness import check_fitness
 from node.home.built_in import NATIVE, add_offers
 from node.home.config_edits import remove_offers, set_keys
 from node.home.config_file import load_config
 from node.home.folder import SCRATCH_NAME, Home
 from node.home.names import read_names, set_name
+from node.native.fitness import check_fitness
 from node.problem import Problem
 from node.sandbox.containers import fitness
 

@@ -19,8 +19,6 @@ from node.api import server as api
 from node.api.guard import Hosts, Limits
 from node.api.node_service import NodeService
 from node.api.server import Api
-from node.functions.native import promise as native
-from node.functions.native.fitness import check_fitness
 from node.home.config import Config
 from node.home.folder import Home, NodeInfo
 from node.home.passphrase import ask_passphrase
@@ -29,6 +27,8 @@ from node.logger.lines import about
 from node.machine import accepting, open_files
 from node.machine.clock import list_shifts
 from node.machine.interrupts import INTERRUPTED, end_at_once, get_hangup
+from node.native import promise as native
+from node.native.fitness import check_fitness
 from node.network.links.transport import ListenError, TransportError
 from node.node import Node, open_node
 from node.problem import Problem

@@ -17,6 +17,7 @@ TEST_FOLDERS = {
     "econode/functions": "functions/executor",
     "econode/project": "exec",
     "node/dashboard": "browser",
+    "node/native": "functions/native",
     "README.md": "docs",
 }
 """Folders in tests/ that reach some source through processes, and so do not import it. The tests of

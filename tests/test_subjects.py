@@ -25,7 +25,7 @@ EXCEPTIONS = {
     },
 }
 """By file: the extras that it imports all the same. This list may only shrink."""
-NO_FEATURES = ("functions.native", "exec.folders", "exec.system", "exec.environments")
+NO_FEATURES = ("exec.folders", "exec.system", "exec.environments")
 """Folders inside a feature that rank below all features."""
 
 
@@ -159,7 +159,7 @@ def test_an_import_of_an_extra_is_noticed(source):
         ("node/calls/buyer.py", "from node.exec.queue import sale", {"exec"}),
         ("node/calls/handlers.py", "import node.exec.queue.sale", {"exec"}),
         ("node/calls/buyer.py", "from node.exec import routes", set()),
-        ("node/calls/buyer.py", "from node.functions.native import promise", set()),
+        ("node/calls/buyer.py", "from node.exec.folders import checkout", set()),
         ("node/calls/commands.py", "import node.exec.queue.sale", set()),
         ("node/exec/queue/sale.py", "from node.calls import buyer", set()),
     ],

@@ -67,7 +67,7 @@ BAD = [
     (rules.check_rooms, "node/unlisted/x.py", ""),
     (rules.check_rooms, "node/extras/unlisted/__init__.py", ""),
     (rules.check_rooms, "node/exec/folders/x.py", "from node.exec.seller import storage"),
-    (rules.check_rooms, "node/sandbox/x.py", "from node.functions.native import child"),
+    (rules.check_rooms, "node/sandbox/x.py", "from node.native import child"),
     (rules.check_rooms, "node/extras/unlisted/service.py", ""),
     (rules.check_rooms, "node/ledger/x.py", "from node.extras.cells import service"),
     (

@@ -61,7 +61,7 @@ NODE_ORDER = (
     "text",
     "feature_list",
     "sandbox",
-    "functions.native",
+    "native",
     "scripts.python",
     "scripts.wasm",
     "scripts.promises",

@@ -42,8 +42,8 @@ from devnet.soak.town import (
 from devnet.soak.trades import TRADES
 from identity.keys import PrivateKey, compute_peer_id
 from node.client.client import NodeClient
-from node.functions.native.fitness import check_fitness
 from node.home.folder import Home
+from node.native.fitness import check_fitness
 from node.problem import Problem
 from node.sandbox.containers.fitness import find_obstacle
 

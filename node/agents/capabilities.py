@@ -27,7 +27,6 @@ from node.agents.pricing.sources import ProgramSource, Source, StrategySource
 from node.agents.work.admission import Admission, read_resources
 from node.agents.work.executor import Executor, Limits
 from node.agents.work.health import is_port_closed
-from node.functions.native.promise import TARGET
 from node.home import config
 from node.home.buyers import parse_buyers
 from node.home.capability import CapabilitySpec, make_judge, make_spec, pair_judges
@@ -36,6 +35,7 @@ from node.home.own_strategies import choose_strategy
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.gpus import list_gpus
+from node.native.promise import TARGET
 from node.scripts.forms import FUELLED
 from node.text.tolerances import encode_tolerance
 from protocols.agents.samples import Sample

@@ -12,9 +12,9 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import SERVED_MAX
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
-from node.functions.native import promise as native
 from node.home.config import CAPABILITIES_MAX, Config
 from node.logger.lines import about
+from node.native import promise as native
 
 logger = logging.getLogger("econode.agent")
 

@@ -19,8 +19,8 @@ from node.agents.capabilities import Offers
 from node.agents.work.context import Emit, RunContext
 from node.agents.work.executor import ExecutorClosed, Failed
 from node.calls.sold_ceiling import SoldCeiling
-from node.functions.native.promise import NAME as NATIVE
 from node.machine.beat import read_trio_ms
+from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from protocols.agents.price_list import make_rates
 from protocols.agents.strategies import Cost

@@ -5,5 +5,5 @@ program asks `sellers` who takes packs, and sends them over a WebSocket (`line`)
 each pack through the feature `calls`. On the selling node, `ware` runs it, and `turns` shares the
 processes among buyers. See docs/adr/0092-direct-calls-of-functions.md.
 
-`native/` runs a function at the seller, and `pythons/` offers that for other versions of Python.
+`node/native/` runs a function at the seller, and `pythons/` offers that for other Pythons.
 """

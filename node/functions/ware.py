@@ -45,10 +45,10 @@ from node.agents.work.executor import ExecutorClosed, Failed
 from node.agents.work.items import FAILURES_MAX, RunResult
 from node.calls.sold_upkeep import UNFOLLOWED_SECONDS_MAX
 from node.calls.wares import CallFailed, TimedWares, Ware, Work
-from node.functions.native.promise import NAME as NATIVE
 from node.functions.turns import Turns
 from node.machine.clock import read_elapsed_ms
 from node.machine.turn import OVERRUN, Turn
+from node.native.promise import NAME as NATIVE
 from node.place import NodeContext
 from node.services.files import Files
 from protocols.agents.price_list import make_rates

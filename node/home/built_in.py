@@ -13,11 +13,11 @@ import msgspec
 from econode.machine.syncing import write_atomic
 from econode.runtime.function_call import TOLERANCE
 from node import file_stats
-from node.functions.native import promise as native
 from node.home.buyers import split_buyers
 from node.home.config import Capability
 from node.home.config_file import CONFIG_BYTES_MAX, load_config, render_table
 from node.home.folder import Home
+from node.native import promise as native
 from node.problem import Problem
 from node.scripts import python, wasm
 from node.text.files import read_text

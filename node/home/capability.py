@@ -19,9 +19,9 @@ from crdt.facts.votes import AnswerForm
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity import cbor
 from identity.errors import EconodeError
-from node.functions.native import promise as native
 from node.home.config import Capability, Config
 from node.home.file_command import FileCommand, InvalidParameter, parse_command
+from node.native import promise as native
 from node.sandbox.packages.interpreters import OWN, Interpreter
 from node.scripts.promises import upgrade_specification
 from node.text.redact import hide_secrets

@@ -13,7 +13,6 @@ from pathlib import Path
 from econode.text.quantities import Unclear, read_duration
 from identity import keys
 from identity.errors import EconodeError
-from node.functions.native import promise as native
 from node.home.addresses import has_port_zero
 from node.home.buyers import parse_buyers
 from node.home.config import MEMORY_BYTES_MIN, ApiSection, Capability, Config, Sell, Want
@@ -21,6 +20,7 @@ from node.home.config_sharing import GRANT_KEYS
 from node.home.own_strategies import check_strategies
 from node.machine.installation import check_extra
 from node.machine.programs import find_flaw
+from node.native import promise as native
 from node.problem import Problem
 from node.text.redact import hide_secrets
 
@@ -337,7 +337,7 @@ def find_missing(
         if isinstance(item.target, str) and item.target.startswith("node.scripts."):
             check_extra("wasmtime", "scripts")
         elif item.target == native.TARGET:
-            from node.functions.native.fitness import (
+            from node.native.fitness import (
                 check_fitness,  # imports trio, which is slow to load
             )
 

@@ -7,9 +7,9 @@ from importlib.util import find_spec
 from pathlib import Path
 
 from econode.agents.pricing import SHIPPED_STRATEGIES
-from node.functions.native import promise as native
 from node.home.config import Agent, Capability, Config
 from node.home.config_lines import Trail
+from node.native import promise as native
 from node.problem import Problem
 
 

@@ -21,7 +21,6 @@ from typing import Literal
 import msgspec
 
 from identity.errors import EconodeError
-from node.functions.native import promise as native
 from node.home import key_copy
 from node.home.addresses import check_address
 from node.home.config import Config
@@ -32,6 +31,7 @@ from node.ledger.migrations import Schema, connect_readonly, read_version
 from node.ledger.recovery.record import read_record
 from node.machine.disk_words import explain, is_read_only
 from node.machine.installation import describe_install, find_shared, list_incompatible_extras
+from node.native import promise as native
 from node.problem import Problem
 from node.text.shell import quote
 

@@ -4,7 +4,7 @@ The types are `python` and `wasm` (scripts in WebAssembly) and `native` (functio
 type's promise is its version and the text of its specification, which `config.toml` repeats.
 """
 
-from node.functions.native import promise as native
+from node.native import promise as native
 from node.scripts import python, wasm
 
 _CURRENT = {

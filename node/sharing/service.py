@@ -14,8 +14,6 @@ from node.agents.capabilities import Offers
 from node.agents.lone_seller import add_accepted_native
 from node.agents.work.guests import Visit
 from node.agents.work.limits import count_workers
-from node.functions.native.fitness import recheck_fitness
-from node.functions.native.promise import TARGET
 from node.functions.pythons.service import OtherPythons
 from node.home import config_sharing
 from node.home.config import Config
@@ -25,6 +23,8 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.membership.machines.book import MachineBook, RosterListener
 from node.membership.machines.rights import apply_roster
+from node.native.fitness import recheck_fitness
+from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
 from node.schemas.service import SharingState

@@ -97,9 +97,9 @@ def offer(
       econode config offer python
       econode config offer native --buyers all
     """
-    from node.functions.native.promise import PROGRAMS_ALLOWED
     from node.home.built_in import add_offers, list_new_offers, price_offers
     from node.home.config_file import list_missing, load_config
+    from node.native.promise import PROGRAMS_ALLOWED
 
     node_home = open_home(home)
     node_home.check_initialised()

@@ -20,7 +20,7 @@ from econode.exec.formats.container_paths import HOME, find_mount_obstacle, is_w
 from node.agents.work.limits import NO_CPU_LIMIT, Limits
 from node.agents.work.runners.native import WITHDRAWN
 from node.exec.environments import pythons
-from node.functions.native.sandbox import CHECK_INTERVAL_S, Bounds, Sandbox, make_variables
+from node.native.sandbox import CHECK_INTERVAL_S, Bounds, Sandbox, make_variables
 from node.sandbox.access_watch import ContainerWatch
 from node.sandbox.containers import granted_folders
 from node.sandbox.containers.container import Container, open_container
@@ -123,7 +123,7 @@ class ContainedSandbox(Sandbox):
                 python,
                 "-S",
                 "-P",
-                f"{_MOUNT_ROOT}/source/node/functions/native/child.py",
+                f"{_MOUNT_ROOT}/source/node/native/child.py",
                 json.dumps(config),
             ],
             variables=make_variables(bounds, Path(HOME)),

@@ -18,13 +18,13 @@ from econode.machine.package_index import PYTHON, PYTHONS
 from econode.runtime.function_call import ACCEPTED_CAPABILITY
 from identity.keys import compute_peer_id
 from node.agents.capabilities import Offers, is_involved
-from node.functions.native import promise as native
-from node.functions.native.fitness import try_sandbox
 from node.home.capability import OtherPython, make_spec
 from node.home.config import Capability, Config
 from node.home.folder import NATIVE_NAME
 from node.logger.lines import about
 from node.machine.beat import await_beat
+from node.native import promise as native
+from node.native.fitness import try_sandbox
 from node.place import NodeContext
 from node.sandbox.folders import Unmeasurable
 from node.sandbox.packages import python_downloads

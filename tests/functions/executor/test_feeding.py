@@ -34,10 +34,10 @@ def test_each_input_gets_a_task_or_its_fault_after_a_failed_upload(inputs):
     assert [item.given for each in parcels for item in each.inputs] == inputs
 
 
-def test_only_the_jobs_package_writes_a_schedulers_fields():
+def test_only_the_tasks_package_writes_a_schedulers_fields():
     fields, written = set(vars(Scheduler(Pace()))), []
     for path in (*ROOT.glob("econode/**/*.py"), *ROOT.glob("node/**/*.py")):
-        if path.parent.name != "jobs" and "scheduler" in (text := path.read_text()):
+        if path.parent != ROOT / "econode/tasks" and "scheduler" in (text := path.read_text()):
             written += [
                 f"{path}:{each.lineno}"
                 for each in ast.walk(ast.parse(text))

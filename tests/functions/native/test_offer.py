@@ -14,12 +14,12 @@ from econode.agents.calling import RunFailed
 from econode.machine import numeric_profile
 from identity.keys import PrivateKey, compute_peer_id
 from node.commands.admin.config import app
-from node.functions.native import child, fitness, process, sandbox
 from node.home.built_in import FILE_STATS, NATIVE, add_offers, list_new_offers
 from node.home.capability import InvalidCapability, make_spec
 from node.home.config_file import load_config
 from node.home.folder import Home
 from node.maintenance.doctor import check_config
+from node.native import child, fitness, process, sandbox
 from node.problem import Problem
 from node.sandbox import confinement
 from tests.functions.native.seller import SPEC, needs_landlock

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from node.functions.native import child, process
+from node.native import child, process
 from node.sandbox import group
 from tests.functions.native.seller import SPEC, needs_landlock, read_result, selling
 from tests.functions.native.wheels import write_wheel
@@ -116,7 +116,7 @@ async def test_no_process_starts_where_signals_cannot_be_confined(tmp_path, monk
         "os.set_inheritable(c._add_filter(s.pack_steps([s.answer(s._ALLOW)]), 8), True);"
         "os.execv(sys.argv[1], sys.argv[1:])"
     )
-    first = f"import sys; sys.path.insert(0, {str(Path(child.__file__).parents[3])!r});{listen}"
+    first = f"import sys; sys.path.insert(0, {str(Path(child.__file__).parents[2])!r});{listen}"
     make_command = process.make_command
 
     def wrap(*arguments, **more):

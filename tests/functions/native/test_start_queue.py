@@ -2,8 +2,8 @@
 
 import trio
 
-from node.functions.native.start_queue import WAIT_SECONDS_MAX, StartQueue
 from node.machine.turn import Turn
+from node.native.start_queue import WAIT_SECONDS_MAX, StartQueue
 
 
 async def start(queue, began, seconds, turn=None):

@@ -23,7 +23,7 @@ import pytest
 import trio
 
 from econode.runtime.function_call import locate
-from node.functions.native import child, process
+from node.native import child, process
 from node.sandbox import confinement, folders
 from tests.functions.native.seller import BOB, SPEC, needs_landlock, selling
 from tests.functions.native.wheels import write_wheel

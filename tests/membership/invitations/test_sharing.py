@@ -29,7 +29,7 @@ def choose(home, share, buyers=None):
 
 
 def test_sharing_is_kept_narrowed_and_ended(home, monkeypatch):
-    monkeypatch.setattr("node.functions.native.fitness.check_fitness", lambda _: None)
+    monkeypatch.setattr("node.native.fitness.check_fitness", lambda _: None)
     before, friend = home.config_path.read_text(), home.load_peer_id()
     assert choose(home, None) == {}
     assert not home.asked_path.exists()
@@ -45,7 +45,7 @@ def test_sharing_is_kept_narrowed_and_ended(home, monkeypatch):
 
 @pytest.mark.parametrize(("before", "after"), [("ask", "on"), ("off", "off")])
 def test_sharing_includes_commands_unless_they_were_refused(home, monkeypatch, before, after):
-    monkeypatch.setattr("node.functions.native.fitness.check_fitness", lambda _: None)
+    monkeypatch.setattr("node.native.fitness.check_fitness", lambda _: None)
     set_key(home.config_path, "sharing", "commands", before)
     choose(home, True)
     assert load_config(home.config_path).sharing.commands == after

@@ -4,9 +4,9 @@ import re
 
 import pytest
 
-from node.functions.native.fitness import check_fitness
 from node.home.config_edits import set_key
 from node.monitoring.partners.routes import POOL
+from node.native.fitness import check_fitness
 from node.problem import Problem
 from tests.system.network import RealNode, econode, wait_until
 from tests.system.page_steps import do, make_address

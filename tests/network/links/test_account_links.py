@@ -5,12 +5,12 @@ import struct
 
 import pytest
 import trio
-from linking import address_of, exchange, find_link, make, running
 
 from devnet.manifest import choose_ports
 from node.network.links import accounts, host, link, transport, yamux
 from node.network.links.accounts import AccountConnections
 from node.network.links.transport import PeerAddress
+from tests.network.links.linking import address_of, exchange, find_link, make, running
 from tests.waiting import until
 
 

@@ -1,9 +1,9 @@
 """Long repeats wait until a line has delivered what it holds."""
 
 import trio
-from linking import address_of, exchange, make, running
 
 from node.network.links.backlog import LONG_BYTES, Backlog
+from tests.network.links.linking import address_of, exchange, make, running
 from tests.waiting import until
 
 LONG = bytes(LONG_BYTES)

@@ -12,13 +12,13 @@ from libp2p.pubsub.pb import rpc_pb2
 from libp2p.pubsub.validators import signature_validator
 from libp2p.security.noise.messages import NoiseHandshakePayload
 from libp2p.security.noise.pb import noise_pb2
-from linking import address_of, make, running
 
 from node.network.links import libp2p_shims
 from node.network.links.gossip import GOSSIP_BYTES_MAX, PUBLISH_BURST_MAX, GossipMessage, RateLimit
 from node.network.links.host import read_public_key
 from node.network.links.libp2p_shims import GOSSIP_OUTBOUND_BYTES_MAX, CountedRpcQueue
 from node.network.links.transport import Transport
+from tests.network.links.linking import address_of, make, running
 from tests.waiting import until
 
 

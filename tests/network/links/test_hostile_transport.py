@@ -15,12 +15,12 @@ import trio
 from libp2p.peer.peerstore import create_signed_peer_record
 from libp2p.pubsub.pb.rpc_pb2 import RPC, PeerInfo
 from libp2p.utils.varint import encode_varint_prefixed
-from linking import LOOPBACK, address_of, exchange, find_link, make, running
 
 from node.network.links import framing, host, libp2p_shims, yamux
 from node.network.links.bans import KEPT_OUT_SECONDS, SCORE_MAX, VIOLATION, Bans
 from node.network.links.host import DialError, Host, make_peer_id, read_public_key
 from node.network.links.transport import PeerAddress, Transport
+from tests.network.links.linking import LOOPBACK, address_of, exchange, find_link, make, running
 from tests.waiting import until
 
 MESHSUB = "/meshsub/1.1.0"

@@ -9,7 +9,6 @@ import sys
 
 import pytest
 import trio
-from linking import LOOPBACK, address_of, exchange, find_link, make, running
 from multiaddr import Multiaddr
 
 from node.network.links.framing import (
@@ -21,6 +20,7 @@ from node.network.links.framing import (
 )
 from node.network.links.link import compute_retry
 from node.network.links.transport import ListenError, PeerAddress, Transport
+from tests.network.links.linking import LOOPBACK, address_of, exchange, find_link, make, running
 from tests.waiting import until
 
 # -- framing -----------------------------------------------------------------------------------

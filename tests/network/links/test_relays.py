@@ -8,7 +8,6 @@ import trio
 from libp2p.network.stream.exceptions import StreamReset
 from libp2p.relay.circuit_v2.pb.circuit_pb2 import HopMessage, Status
 from libp2p.relay.circuit_v2.pb.dcutr_pb2 import HolePunch
-from linking import address_of, exchange, find_link, make, running
 from multiaddr import Multiaddr
 
 from node.network.links import punch, reach
@@ -26,6 +25,7 @@ from node.network.links.link import AWAY_SECONDS, Link
 from node.network.links.relay import PLACE_SECONDS, RelayLimits
 from node.network.links.relayed import compute_renewal_delay, wrap
 from node.network.links.transport import PeerAddress
+from tests.network.links.linking import address_of, exchange, find_link, make, running
 from tests.waiting import until
 
 LIMITS = RelayLimits(places=4, circuits=4, bytes_per_s=1 << 22, seconds=3600)

@@ -4,7 +4,6 @@ from dataclasses import replace
 from unittest.mock import Mock
 
 import pytest
-from linking import LOOPBACK, NETWORK, exchange, make, running
 
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
@@ -15,6 +14,7 @@ from node.network.links.relay_server import serve_relay
 from node.network.links.transport import PeerAddress, Transport
 from node.network.peers.relays import RelayChoice
 from protocols.genesis import Genesis, Member
+from tests.network.links.linking import LOOPBACK, NETWORK, exchange, make, running
 from tests.waiting import until
 
 KEY = PrivateKey(bytes([9]) * 32)

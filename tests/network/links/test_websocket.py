@@ -11,7 +11,6 @@ import trio
 from libp2p.crypto.ed25519 import create_new_key_pair
 from libp2p.io.exceptions import ConnectionClosedError
 from libp2p.peer.peerinfo import PeerInfo
-from linking import address_of, exchange, find_link, make, running
 from multiaddr import Multiaddr
 
 from devnet.manifest import choose_ports
@@ -26,6 +25,7 @@ from node.network.links.web_dial import find_proxy
 from node.network.links.websocket import Framing
 from node.network.links.wire import LIBRARY_VARIABLE
 from node.problem import Problem
+from tests.network.links.linking import address_of, exchange, find_link, make, running
 from tests.network.links.web import PROXIED_NAME, run_nginx
 from tests.waiting import until
 

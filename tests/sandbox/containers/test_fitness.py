@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from node.functions.native.promise import TARGET
 from node.maintenance import doctor
+from node.native.promise import TARGET
 from node.sandbox.containers import bubblewrap, cards, fitness, gpus, host_programs
 from node.sandbox.containers.cards import CardState
 from node.sandbox.containers.spec import Mount

@@ -36,15 +36,15 @@ from node.agents.work.context import RunContext
 from node.agents.work.items import RunResult
 from node.agents.work.runners.base import Run, Runner, RunnerContext
 from node.agents.work.runners.native_inputs import fetch_lock, find_layout, prepare_turn, reject
-from node.functions.native.process import LandlockSandbox
-from node.functions.native.promise import TARGET
-from node.functions.native.sandbox import Bounds, Reply, Sandbox
-from node.functions.native.start_queue import StartQueue
 from node.home.capability import CapabilitySpec
 from node.home.folder import NATIVE_NAME
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.priority import Priority
+from node.native.process import LandlockSandbox
+from node.native.promise import TARGET
+from node.native.sandbox import Bounds, Reply, Sandbox
+from node.native.start_queue import StartQueue
 from node.sandbox import folders
 from node.sandbox.packages.environments import Environments, HeldEnvironment
 from node.sandbox.packages.interpreters import Interpreter

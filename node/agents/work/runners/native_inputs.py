@@ -33,7 +33,7 @@ from econode.machine.environments import LOCK_BYTES_MAX, Lock, decode_lock
 from econode.machine.folder_layout import Content, DesiredFiles
 from econode.machine.package_index import MACHINE
 from node.agents.work.context import RunContext
-from node.functions.native import child
+from node.native import child
 
 _TURN_FILES_MAX = 256
 """A turn (one call of the sandbox) takes no further inputs once they name more files than this."""

@@ -76,9 +76,9 @@ def settle_sharing(home: Home, share: bool | None, buyers: str | None, *, may_as
 def record_sharing(home: Home, share: bool, buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or remove it. Raises Problem."""
     from econode.machine.syncing import write_atomic
-    from node.functions.native.promise import TARGET
     from node.home.config_edits import remove_offers, set_key
     from node.home.config_file import load_config
+    from node.native.promise import TARGET
 
     commands = load_config(home.config_path).sharing.commands
     if share:
@@ -134,8 +134,8 @@ def require_fitness(home: Home) -> None:
 
 def describe_sharing(home: Home) -> str:
     """Describe whose code config.toml lets this machine run, and how to change that."""
-    from node.functions.native.promise import PROGRAMS_ALLOWED
     from node.home.config_file import load_config
+    from node.native.promise import PROGRAMS_ALLOWED
 
     shared = _list_function_offers(home)
     buyers = [buyer for offer in shared for buyer in offer.buyers or ()]
@@ -157,8 +157,8 @@ def _ask_about_programs(home: Home) -> None:
     The option --share does not count as consent to this. It may stand in a script that was written
     for an earlier release, in which functions could not start programs.
     """
-    from node.functions.native.promise import TARGET
     from node.home.config_edits import set_programs_if_unset
+    from node.native.promise import TARGET
 
     if any(offer.programs is None for offer in _list_function_offers(home)):
         explain_question(_PROGRAMS_QUESTION)
@@ -181,8 +181,8 @@ def _ask_about_commands(home: Home) -> None:
 
 
 def _list_function_offers(home: Home) -> list[Capability]:
-    from node.functions.native.promise import TARGET
     from node.home.config_file import load_config
+    from node.native.promise import TARGET
 
     return [offer for offer in load_config(home.config_path).capability if offer.target == TARGET]
 
@@ -191,10 +191,10 @@ def _store_offer(home: Home, buyers: str | None) -> None:
     """Add the offer of functions to config.toml, or change whom an existing offer serves. Without
     `buyers`, a new offer serves everybody, but an existing one keeps its list of buyers.
     """
-    from node.functions.native.promise import NAME, TARGET
     from node.home.built_in import add_offers, list_new_offers
     from node.home.buyers import split_buyers
     from node.home.config_edits import set_buyers
+    from node.native.promise import NAME, TARGET
 
     if not _list_function_offers(home):
         add_offers(home.config_path, list_new_offers(home.config_path, [NAME], buyers or "all"))
@@ -203,8 +203,8 @@ def _store_offer(home: Home, buyers: str | None) -> None:
 
 
 def _find_obstacle(home: Home) -> str | None:
-    from node.functions.native.fitness import check_fitness
     from node.home.config_file import load_config
+    from node.native.fitness import check_fitness
     from node.problem import Problem
 
     if not load_config(home.config_path).agent.enabled:

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any
 
-from node.functions.native.substitutes import substitute
+from node.native.substitutes import substitute
 from node.sandbox.confinement import MOVES_SINCE, TRUNCATION_SINCE
 
 _original_rename = os.rename

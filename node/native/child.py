@@ -33,7 +33,7 @@ from importlib import import_module, machinery
 from typing import Any, BinaryIO, NoReturn
 
 if __name__ == "__main__":
-    sys.path.append(os.path.abspath(os.path.join(__file__, "../../../..")))  # holds `node`
+    sys.path.append(os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__)))))
 
 from econode import values
 from econode.runtime.failures import FAILURES
@@ -47,8 +47,8 @@ from econode.runtime.function_call import (
     Shortage,
 )
 from econode.runtime.sandbox import SANDBOX
-from node.functions.native import older_landlock, substitutes
 from node.machine.priority import Priority, apply_priority
+from node.native import older_landlock, substitutes
 from node.sandbox import confinement
 from node.sandbox.system_calls import UNWATCHED_READ
 

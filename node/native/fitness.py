@@ -8,9 +8,9 @@ from pathlib import Path
 
 from econode.machine.numeric_profile import list_missing_flags
 from econode.machine.platforms import GLIBC_MIN, MACHINE, read_glibc
-from node.functions.native import child
-from node.functions.native.process import make_command
 from node.machine.installation import check_extra
+from node.native import child
+from node.native.process import make_command
 from node.problem import Problem
 from node.sandbox import confinement
 from node.sandbox.system_calls import MACHINES

@@ -36,10 +36,10 @@ from econode.runtime.function_call import (
     SUSPENDED,
     THREADS,
 )
-from node.functions.native import child
-from node.functions.native.workspace import Workspace
 from node.machine.priority import NORMAL, Priority
 from node.machine.turn import OVERRUN, Turn
+from node.native import child
+from node.native.workspace import Workspace
 from node.sandbox import folders
 
 OPEN_FILES_MAX = 1_024

@@ -13,7 +13,7 @@ NAME = CAPABILITY
 TARGET = "node.native.child:serve"
 """The `target` that identifies the capability in config.toml.
 
-It is only a name, and is never imported: `child.py` serves the capability, in the sandbox.
+Unlike other targets it is never called in a normal worker process, only in the sandbox.
 """
 PROGRAMS_ALLOWED = "functions may start processes and this system's programs, inside the sandbox"
 PROGRAMS_UNDECIDED = (

@@ -25,7 +25,7 @@ from econode.machine.folder_layout import (
 from econode.machine.folder_watch import Overflow
 from econode.runtime.function_call import SHARED_FOLDER
 from econode.runtime.working_folder import Stamp
-from node.functions.native.file_gate import FileGate
+from node.native.file_gate import FileGate
 from node.sandbox import folders
 from node.sandbox.confinement import NOBODY
 

@@ -20,9 +20,9 @@ from econode.agents.calling import (
     RunFailed,
     make_limit_failure,
 )
-from node.functions.native import child
-from node.functions.native.deleted_files import DeletedFiles
-from node.functions.native.sandbox import (
+from node.native import child
+from node.native.deleted_files import DeletedFiles
+from node.native.sandbox import (
     CHECK_INTERVAL_S,
     OPEN_FILES_MAX,
     Bounds,
