@@ -105,7 +105,7 @@ def test_bids_the_queue_and_streams_have_valid_vectors(files):
     for kind, field in (("call-quote", "bid"), ("call-quote", "queues"), ("call-bill", "ran_ms")):
         assert {getattr(decode_call_message(data), field) for data in valid[kind]} - {msgspec.UNSET}
     for struct in get_args(Request | Response):
-        if struct.__module__.startswith("econode.exec.formats."):
+        if struct.__module__.endswith((".queue_messages", ".streams")):
             assert valid[f"command-{struct.__struct_config__.tag}"]
 
 
