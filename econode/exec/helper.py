@@ -51,7 +51,8 @@ def _serve(request: dict[str, Any], display: Display) -> int:
             from econode.exec.workspaces.entrance import run_inside
 
             return run_inside(link, job, request["argv"], request["variables"])
-        from econode.exec.deliver import earlier_command, job_log, retrieval
+        from econode.exec.deliver import earlier_command
+        from econode.exec.earlier_jobs import job_log, retrieval
 
         os.chdir(earlier_command.find_root(link, job))
         if request["action"] == "attach":

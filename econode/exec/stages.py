@@ -41,8 +41,8 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
 
 
 def _forget(job: OpenJob) -> int:
-    from econode.exec.deliver.erasure import forget_project
     from econode.exec.describe.variables import forget_answers
+    from econode.exec.earlier_jobs.erasure import forget_project
 
     known = job.consent.list_sellers()
     try:

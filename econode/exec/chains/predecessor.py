@@ -8,9 +8,9 @@ from econode.exec import routes
 from econode.exec.chains.chain import Chain
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
-from econode.exec.deliver.retrieval import fetch_whole
 from econode.exec.describe.option import Interface
 from econode.exec.display import shorten
+from econode.exec.earlier_jobs.retrieval import fetch_whole
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.folders.accepting import Acceptance

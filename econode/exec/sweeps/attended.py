@@ -76,7 +76,7 @@ def _gather(
     sampler = None
     if job.options.is_checked:
         from econode.exec.checks.recruiter import Recruiter  # slow to import
-        from econode.exec.checks.sampler import Sampler
+        from econode.exec.sweeps.sampler import Sampler
 
         recruiter = Recruiter(job, placer, packer, sweep.program, own)
         sampler = Sampler(packed, attendance, home, recruiter)

@@ -29,7 +29,7 @@ from econode.problem import Problem
 from econode.schemas.sweeps import SweepRun
 
 if TYPE_CHECKING:
-    from econode.exec.checks.sampler import Sampler
+    from econode.exec.sweeps.sampler import Sampler
 
 _BATCH_BYTES = 4 << 20
 _BATCH_INPUTS = 16

@@ -111,7 +111,7 @@ def _logs(
       econode job logs 3f9a --follow
       econode job logs 3f9a --failed
     """
-    from econode.exec.deliver import job_log
+    from econode.exec.earlier_jobs import job_log
     from node.features.pooling.exec.commands.connection import open_link
 
     pairs = read_typed((), {"ports": ports}).ports
@@ -197,8 +197,8 @@ def _fetch(
       econode job fetch 3f9a --accept checkpoints
       econode job fetch --all
     """
-    from econode.exec.deliver import retrieval
     from econode.exec.display import Display
+    from econode.exec.earlier_jobs import retrieval
     from node.features.pooling.exec.commands.connection import open_link, perform
 
     if leave and (accept or every or not paths):
@@ -232,7 +232,7 @@ def _undo(job: JobArgument, home: HomeOption = None) -> int:
     Example:
       econode job undo 3f9a
     """
-    from econode.exec.deliver import retrieval
+    from econode.exec.earlier_jobs import retrieval
     from node.features.pooling.exec.commands.connection import open_link
 
     with open_link(home) as link:

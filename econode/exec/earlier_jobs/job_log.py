@@ -12,9 +12,9 @@ from econode.exec.deliver.earlier_command import (
     is_sweep,
 )
 from econode.exec.deliver.job_end import await_end
-from econode.exec.deliver.retrieval import fetch
 from econode.exec.describe.forms import PortPair
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, shorten
+from econode.exec.earlier_jobs.retrieval import fetch
 from econode.exec.link import Link
 from econode.exec.routes import SHOW
 from econode.exec.run.late_system import resume

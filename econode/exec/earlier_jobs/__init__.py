@@ -1,0 +1,1 @@
+"""Acts on jobs that began earlier: `econode job fetch`, `undo` and `logs`, and `exec --forget`."""
