@@ -10,7 +10,7 @@ from typing import Protocol
 from econode.exec.checks.vote import Witness
 from econode.exec.checks.witnesses import Task
 from econode.exec.job import OpenJob
-from econode.exec.sweeps.attendance import Attendance, HomePlace
+from econode.exec.sweeps.coordinator import Attendance, HomePlace
 from econode.exec.sweeps.sweep import PackedSweep, Sweep
 
 

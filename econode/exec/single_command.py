@@ -15,7 +15,7 @@ import msgspec
 from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo
+from econode.exec.pack.payload import Cargo
 from econode.exec.place.auction import Ranking, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
@@ -152,7 +152,7 @@ def _detach(job: OpenJob, placer: Placer, packer: Packer, award: _Award) -> int:
     if progress.outcome is not None and progress.outcome.failure:
         raise command.seller.make_problem(progress.outcome.failure)
     if progress.is_queued and award.chain is None:
-        from econode.exec.run.spares import leave_spares
+        from econode.exec.run.fallbacks import leave_spares
 
         try:
             leave_spares(job, placer, packer, award.ranking, award.cargo, bool(has_input))

@@ -15,7 +15,7 @@ from econode.exec.deliver.reporter import make_reporter
 from econode.exec.display import Display, describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo
+from econode.exec.pack.payload import Cargo
 from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer

@@ -14,7 +14,7 @@ from econode.exec.describe.option import Interface
 from econode.exec.display import YES
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import Cargo, Parcel
 from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer

@@ -22,7 +22,7 @@ from econode.exec.checks.vote import Witness
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import Cargo, Parcel
 from econode.exec.place.award import LATE_SECONDS, is_late
 from econode.exec.run.project_site import order_parcel
 from econode.exec.run.remote_command import RemoteCommand

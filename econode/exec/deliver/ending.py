@@ -7,7 +7,7 @@ from econode.exec.deliver.reporter import explain_delivery_errors, make_reporter
 from econode.exec.display import describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.routes import SHOW
 from econode.exec.run.foreground import Ending
 from econode.exec.run.purchase import Purchase

@@ -16,7 +16,7 @@ from econode.exec.pack import dependencies
 from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
 from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import Cargo, Parcel
 from econode.exec.pack.question import Question
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer

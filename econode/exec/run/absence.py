@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from econode.exec import routes
 from econode.exec.job import OpenJob
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.place.candidates import make_advice
 from econode.folders.baseline import note_unfetched
 from econode.problem import Problem

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from econode.exec.job import OpenJob
 from econode.exec.pack import includes
 from econode.exec.pack.environment import Environment
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.run.orders import Site, Zone, make_order
 from econode.folders.placing import UMASK
 from econode.formats.commands.messages import Order

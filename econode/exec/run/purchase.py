@@ -9,7 +9,7 @@ from econode.exec import transfer
 from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.run import standard_input
 from econode.exec.run.orders import count_cores_to_buy
 from econode.exec.run.project_site import order_parcel

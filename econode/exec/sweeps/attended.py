@@ -17,12 +17,12 @@ from econode.exec.path_names import PathNames
 from econode.exec.place.placer import Placer
 from econode.exec.place.refusals import explain_no_seller
 from econode.exec.routes import CANCEL, SHOW
-from econode.exec.sweeps.attendance import Attendance, HomePlace
+from econode.exec.sweeps.coordinator import Attendance, HomePlace
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.run_records import Present, list_baseline, list_changed
 from econode.exec.sweeps.scout import Scout
-from econode.exec.sweeps.seller_places import Crew
+from econode.exec.sweeps.seller_workers import Crew
 from econode.exec.sweeps.sweep import Sweep, interrupt_on_termination
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import Baseline

@@ -14,9 +14,9 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Verdict
 from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.attendance import Attendance, HomePlace, Output
+from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep
 from econode.folders.placing import Report

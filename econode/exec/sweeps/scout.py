@@ -8,12 +8,12 @@ from functools import partial
 from math import inf
 
 from econode.exec import transfer
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.place.auction import Ties
 from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer
-from econode.exec.sweeps.attendance import Place
-from econode.exec.sweeps.seller_places import (
+from econode.exec.sweeps.coordinator import Place
+from econode.exec.sweeps.seller_workers import (
     Crew,
     SellerPlace,
     SentFiles,

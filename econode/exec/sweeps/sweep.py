@@ -20,7 +20,7 @@ from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import Cargo, Parcel
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties

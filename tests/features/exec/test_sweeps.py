@@ -15,7 +15,7 @@ import pytest
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.describe.options import Options
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo
+from econode.exec.pack.payload import Cargo
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent

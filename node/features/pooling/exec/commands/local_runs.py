@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from econode.environments.choosing import choose
 from econode.exec import transfer
 from econode.exec.pack.includes import list_cache_variables
-from econode.exec.sweeps.attendance import Attendance, HomePlace, Output
+from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep, Sweep
 from econode.folders.delivery import Delivery

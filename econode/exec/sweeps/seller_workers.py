@@ -13,9 +13,9 @@ import msgspec
 from econode.exec import transfer
 from econode.exec.link import Seller
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Parcel
+from econode.exec.pack.payload import Parcel
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.attendance import Attendance, HomePlace, Output, Place, name_cause
+from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output, Place, name_cause
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep, await_array

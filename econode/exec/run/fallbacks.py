@@ -8,7 +8,7 @@ from econode.exec.display import format_bytes
 from econode.exec.job import OpenJob
 from econode.exec.pack.environment import SNAPSHOT_BYTES_MAX
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import Cargo, Parcel
 from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
