@@ -15,7 +15,7 @@ import msgspec
 from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo
+from econode.exec.pack.payload import PackedJob
 from econode.exec.place.auction import Ranking, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
@@ -35,10 +35,10 @@ _BID_SECONDS = 2.0
 
 
 class _Award(msgspec.Struct, frozen=True):
-    """A bought command, with the `ranking` that it has won and the `cargo` of its parcel."""
+    """A bought command, with the `ranking` that it has won."""
 
     ranking: Ranking
-    cargo: Cargo
+    packed_job: PackedJob
     purchase: Purchase
     chain: "PlannedChain | None"
 
@@ -61,7 +61,7 @@ def run_single(job: OpenJob, placer: Placer, packer: Packer) -> int:
         purchase = award.purchase
         if ports is not None:
             ports.start(purchase.command.seller, purchase.command.run)
-        shipment = purchase.parcel.shipment
+        shipment = purchase.payload.shipment
         early = EarlyDownload(
             purchase.command.seller, shipment.project, job.short_id, shipment.baseline
         )
@@ -85,7 +85,7 @@ def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:
         award = _buy_at(job, packer, ranking, winner, chain)
         if job.options.is_detached:
             return award
-        ties = ties._replace(project_bytes=award.cargo.size)
+        ties = ties._replace(project_bytes=award.packed_job.size)
         if (better := _wait_or_withdraw(job, placer, packer, award, ties)) is None:
             return award
         ranking, winner = better
@@ -94,23 +94,23 @@ def _award(job: OpenJob, placer: Placer, packer: Packer) -> _Award:
 def _buy_at(
     job: OpenJob, packer: Packer, ranking: Ranking, winner: Candidate, chain: "Chain | None"
 ) -> _Award:
-    cargo = packer.pack([winner], chained_jobs=chain.predecessors if chain else ())
-    (parcel,) = cargo.parcels
-    job.probes.remember(cargo.shipment.project.history, winner.peer)
-    announce_award(job, ranking, parcel.candidate, starts_later=chain is not None)
-    sent = upload(job, packer, parcel)
-    planned = chain.plan(sent.parcel.shipment, job.consent.typed) if chain else None
+    packed_job = packer.pack([winner], chained_jobs=chain.predecessors if chain else ())
+    (payload,) = packed_job.payloads
+    job.probes.remember(packed_job.shipment.project.history, winner.peer)
+    announce_award(job, ranking, payload.candidate, starts_later=chain is not None)
+    sent = upload(job, packer, payload)
+    planned = chain.plan(sent.payload.shipment, job.consent.typed) if chain else None
     purchase = buy(job, sent, follows=chain is not None)
-    sent_cargo = Cargo(sent.parcel.shipment, [sent.parcel], cargo.variables)
-    return _Award(ranking, sent_cargo, purchase, planned)
+    sent_job = PackedJob(sent.payload.shipment, [sent.payload], packed_job.variables)
+    return _Award(ranking, sent_job, purchase, planned)
 
 
 def _wait_or_withdraw(
     job: OpenJob, placer: Placer, packer: Packer, award: _Award, ties: Ties
 ) -> tuple[Ranking, Candidate] | None:
     """Wait until the command leaves the queue. Returns the seller for which it was withdrawn."""
-    options, cargo, command = job.options, award.cargo, award.purchase.command
-    bid = award.purchase.parcel.candidate.bid
+    options, packed_job, command = job.options, award.packed_job, award.purchase.command
+    bid = award.purchase.payload.candidate.bid
     if options.idle_s and options.interface is Interface.MCP:
         return None  # an agent needs the id now, and its first step then waits at this seller
     has_choice = options.on is None or "," in options.on
@@ -122,7 +122,9 @@ def _wait_or_withdraw(
         try:
             ranking = job.auction.rank(ties)
             rivals = ranking.list_better(bid, time.monotonic() - began_s)
-            allowed = [x for x in rivals if packer.may_join(cargo, x.peer, options.is_confirmed)]
+            allowed = [
+                x for x in rivals if packer.may_join(packed_job, x.peer, options.is_confirmed)
+            ]
             better = placer.choose(allowed)
         except Problem:  # nobody is better, or the own node restarts
             continue
@@ -152,20 +154,20 @@ def _detach(job: OpenJob, placer: Placer, packer: Packer, award: _Award) -> int:
     if progress.outcome is not None and progress.outcome.failure:
         raise command.seller.make_problem(progress.outcome.failure)
     if progress.is_queued and award.chain is None:
-        from econode.exec.run.fallbacks import leave_spares
+        from econode.exec.run.fallbacks import leave_fallbacks
 
         try:
-            leave_spares(job, placer, packer, award.ranking, award.cargo, bool(has_input))
+            leave_fallbacks(job, placer, packer, award.ranking, award.packed_job, bool(has_input))
         except (Problem, OSError) as error:  # it is queued all the same, so the user needs its id
             job.display.print_status(f"it stays in that queue: {error}")
     send_rest = None
     if supplier := packer.suppliers.get(command.seller.peer):
         from econode.exec.run import late_system  # slow to import
 
-        history = award.cargo.shipment.project.history
+        history = award.packed_job.shipment.project.history
         late_system.note_unsent(history, job.short_id, supplier)
         send_rest = partial(
             late_system.send_rest, history, job.short_id, command, supplier, job.display
         )
-    arrange_absence(job, list(packer.parcels.values()), may_be_off, send_rest)
+    arrange_absence(job, list(packer.payloads.values()), may_be_off, send_rest)
     return 0

@@ -24,7 +24,7 @@ from devnet.bench.jobs.gates import Gates
 from devnet.bench.jobs.night import ANN, Night
 from devnet.bench.jobs.result import Part
 from devnet.bench.jobs.sites import Loopback
-from econode.exec.place.auction import make_offer
+from econode.exec.place.auction import assess_bid
 from econode.exec.place.award import Demand, compute_score
 from econode.formats.commands.sweep_rules import UNREACHABLE
 from econode.schemas.commands import CommandBid, CommandBids
@@ -183,7 +183,7 @@ class _Paper:
     def _rank_for_uninvolved(self) -> list[str]:
         """The two other sellers as SOUND ranks them. Empty unless both bid."""
         bids = self._read_bids(SOUND)
-        scores = {x: compute_score(make_offer(bids[x], None), Demand()) for x in bids}
+        scores = {x: compute_score(assess_bid(bids[x], None), Demand()) for x in bids}
         return sorted(scores, key=scores.__getitem__) if len(scores) == 2 else []
 
     def audit(self, seconds: float) -> Part:

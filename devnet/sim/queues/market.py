@@ -16,7 +16,7 @@ from crdt.direct_reputation import Verdict, WorkTally, judge_sellers
 from crdt.reputation import PPM
 from devnet.sim.queues.machine import DAY_S, HOUR_S, Job, Machine, draw_length
 from econode.exec.place import award
-from econode.exec.place.award import Demand, Offer
+from econode.exec.place.award import AssessedBid, Demand
 from econode.formats.commands.queue_messages import NO_BID, USUAL_BID
 from protocols.runs import bidding
 from protocols.runs.bidding import find_wait_s
@@ -64,7 +64,7 @@ class Request:
 @dataclass(eq=False)
 class _Placement:
     request: Request
-    offer: Offer
+    offer: AssessedBid
     claims: dict[int, Claim] = field(default_factory=dict)
     is_judged: bool = False
     is_lost: bool = False
@@ -175,7 +175,7 @@ class World:
         always_bids = request.buyer == CHEAT and self._rules.cheat == "always bids"
         return always_bids or (self._rules.has_bids and request.is_urgent)
 
-    def _ask(self, request: Request, seller: int) -> Offer:
+    def _ask(self, request: Request, seller: int) -> AssessedBid:
         queue = self._machines[seller].queue
         ceiling = 2 * _FLOOR if self._rules.has_moving_prices else _FLOOR
         rate = bidding.compute_rate(_FLOOR, ceiling, bidding.compute_load(queue))
@@ -185,7 +185,7 @@ class World:
             bid = bidding.make_bid(queue, request.buyer, rate, self._now)
             wait_s = find_wait_s(bid, request.cores, self._bids(request))
         verdict = self._read_verdicts(request.buyer).get(bytes([seller]), Verdict())
-        return Offer(
+        return AssessedBid(
             rate / 1_000,
             wait_s,
             request.cores,
@@ -220,7 +220,7 @@ class World:
         key = request.buyer + bytes([request.command % 4] if cheat == "has four keys" else [])
         job = Job(key, request.cores, request.length_s, self._now)
         is_auction = rules.choice == "auction"
-        offer = self._ask(request, sellers[0]) if is_auction else Offer(_FLOOR / 1_000)
+        offer = self._ask(request, sellers[0]) if is_auction else AssessedBid(_FLOOR / 1_000)
         placement = self._placements[job] = _Placement(request, offer)
         for seller in sellers:
             machine = self._touch(seller)

@@ -15,7 +15,7 @@ from econode.exec.deliver.reporter import make_reporter
 from econode.exec.display import Display, describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo
+from econode.exec.pack.payload import PackedJob
 from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer
@@ -54,10 +54,10 @@ def run_checked(job: OpenJob, placer: Placer, packer: Packer, own: "OwnMachine |
         winner = placer.choose(ranking.bids)
         recruiter = Recruiter(job, placer, packer, winner.program, own)
         rival = recruiter.choose([winner.peer])
-        cargo = packer.pack([winner, rival] if rival else [winner])
-        refuse_held_results(cargo.shipment, counts_missing=True)
-        task = _make_task(job, cargo, folder)
-        first = recruiter.make_witness(task, cargo.parcels[0], shows_errors=True)
+        packed_job = packer.pack([winner, rival] if rival else [winner])
+        refuse_held_results(packed_job.shipment, counts_missing=True)
+        task = _make_task(job, packed_job, folder)
+        first = recruiter.make_witness(task, packed_job.payloads[0], shows_errors=True)
         second = recruiter.recruit(task, [first])
         if isinstance(second, Message):
             raise refuse_unchecked(job.display, second)
@@ -101,13 +101,13 @@ def refuse_unchecked(display: Display, obstacle: Text) -> Problem:
     )
 
 
-def _make_task(job: OpenJob, cargo: Cargo, folder: Path) -> Task:
-    shipment = cargo.shipment
-    bids = [parcel.candidate.bid for parcel in cargo.parcels]
+def _make_task(job: OpenJob, packed_job: PackedJob, folder: Path) -> Task:
+    shipment = packed_job.shipment
+    bids = [payload.candidate.bid for payload in packed_job.payloads]
     Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job.short_id)
     is_device = stat.S_ISCHR(os.fstat(0).st_mode)  # nobody could see a prompt in time
     return Task(
-        cargo,
+        packed_job,
         job.options.argv,
         {},
         shipment.entries,
@@ -126,13 +126,13 @@ def _announce(
 ) -> None:
     for witness in (first, second):
         if isinstance(witness, SellerWitness):
-            announce_limits(job, witness.parcel.candidate)
+            announce_limits(job, witness.payload.candidate)
     cores = format_count(task.cores, "core")
     job.display.print_status(
         f"job {job.short_id} runs at {first.name}, and for the check at {second.name}, each on"
         f" {cores}; its output follows once they agree"
     )
-    job.note_award(ranking, first.parcel.candidate.bid)
+    job.note_award(ranking, first.payload.candidate.bid)
     job.display.announce_attended(job.link.job)
 
 
@@ -174,7 +174,7 @@ def _finish(
         counts = {"done": int(is_done), "failed": int(not is_done), "closed": True}
         shown = job.report("" if is_done else reason, **counts)
         ending += f", {describe_cost(shown)}"
-    reporter = make_reporter(job, task.cargo.shipment)
+    reporter = make_reporter(job, task.shipment)
     display.print_status(f"{ending}; {reporter.describe_changes(report)}")
     if exit_code:
         packer.explain_failure([witness.peer for witness in verdict.results])

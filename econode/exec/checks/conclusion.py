@@ -103,7 +103,7 @@ class Checks:
         if verdict.winner is not None:
             return self._fetch(task, verdict, verdict.winner, part)
         report = Report()
-        project = task.cargo.shipment.project
+        project = task.shipment.project
         versions = list(verdict.results)[: 1 if verdict.finding is Finding.UNCHECKED else None]
         for witness in versions:
             folder = "-".join(filter(None, (part, _name_folder(verdict, witness))))
@@ -123,11 +123,11 @@ class Checks:
         run = Run(
             job.short_id, witness.peer, is_trusted, task.baseline, part, verdict.winner is None
         )
-        return verdict.results[witness].fetch(Delivery(task.cargo.shipment.project, run))
+        return verdict.results[witness].fetch(Delivery(task.shipment.project, run))
 
     def name_versions(self, task: Task) -> str:
         """Where the unconfirmed versions are, for a message."""
-        shipment = task.cargo.shipment
+        shipment = task.shipment
         names = PathNames(shipment.scope.root, shipment.scope.working_folder)
         check = self._job.display.summary.check or {}
         return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))

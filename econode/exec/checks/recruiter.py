@@ -14,7 +14,7 @@ from econode.exec.describe.option import Interface
 from econode.exec.display import YES
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
@@ -74,9 +74,11 @@ class Recruiter:
     def get_owner(self, peer: str) -> str:
         return self.standings[peer].owner if peer in self.standings else peer
 
-    def make_witness(self, task: Task, parcel: Parcel, shows_errors: bool = False) -> SellerWitness:
-        owner = self.get_owner(parcel.candidate.peer)
-        return SellerWitness(self._job, self._packer, task, parcel, owner, shows_errors)
+    def make_witness(
+        self, task: Task, payload: SellerPayload, shows_errors: bool = False
+    ) -> SellerWitness:
+        owner = self.get_owner(payload.candidate.peer)
+        return SellerWitness(self._job, self._packer, task, payload, owner, shows_errors)
 
     def choose(self, voting: Sequence[str], failed: Sequence[str] = ()) -> Candidate | None:
         """The best further seller that can run the command. A second one needs another owner, and
@@ -88,8 +90,8 @@ class Recruiter:
                     continue
                 if len(voting) < 2 and self.get_owner(bid.peer) in owners:
                     break
-                if parcel := self._packer.parcels.get(bid.peer):
-                    return parcel.candidate
+                if payload := self._packer.payloads.get(bid.peer):
+                    return payload.candidate
                 try:
                     return self._placer.check(bid, self._program)
                 except Problem as problem:
@@ -111,8 +113,8 @@ class Recruiter:
         peers, others = ([witness.peer for witness in each] for each in (voting, failed))
         with self._lock:
             while candidate := self.choose(peers, others):
-                if parcel := self._admit(task.cargo, candidate):
-                    return self.make_witness(task, parcel)
+                if payload := self._admit(task.packed_job, candidate):
+                    return self.make_witness(task, payload)
             if len(peers) >= 2 or "" in (*peers, *others):
                 return join("; ", [_NO_THIRD, *self._refusals.values()])
             try:
@@ -121,17 +123,17 @@ class Recruiter:
                 no_second = self._explain_no_second([*peers, *others])
                 return join(", and ", (no_second, problem.texts.detail))
 
-    def _admit(self, cargo: Cargo, candidate: Candidate) -> Parcel | None:
+    def _admit(self, packed_job: PackedJob, candidate: Candidate) -> SellerPayload | None:
         packer = self._packer
-        if parcel := packer.parcels.get(candidate.peer):
-            return parcel
-        may_join = packer.may_join(cargo, candidate.peer, False, candidate.has_open_question)
-        if (agreed := candidate if may_join else packer.ask_late(cargo, candidate)) is None:
+        if payload := packer.payloads.get(candidate.peer):
+            return payload
+        may_join = packer.may_join(packed_job, candidate.peer, False, candidate.has_open_question)
+        if (agreed := candidate if may_join else packer.ask_late(packed_job, candidate)) is None:
             reason = f"you have not agreed that {candidate.seller.name} gets all these files"
             self._refusals[candidate.peer] = reason
             return None
-        packer.note_recipients(cargo, [agreed])
-        return packer.admit(cargo, agreed)
+        packer.note_recipients(packed_job, [agreed])
+        return packer.admit(packed_job, agreed)
 
     def _explain_no_second(self, taken: Sequence[str]) -> Text:
         reasons = list(self._refusals.values())
@@ -149,7 +151,7 @@ class Recruiter:
             raise _refuse("this machine checks only for `econode exec`")
         witness = self._own.make_witness(self._job, task)
         if self._may_run_here is None:
-            self._may_run_here = self._agrees_to_run_here(task.cargo.shipment.project.history)
+            self._may_run_here = self._agrees_to_run_here(task.shipment.project.history)
         if not self._may_run_here:
             raise _refuse(
                 "you have not agreed that this machine runs it too; " + flag("--yes") + " agrees"

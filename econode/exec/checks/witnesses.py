@@ -22,11 +22,12 @@ from econode.exec.checks.vote import Witness
 from econode.exec.job import OpenJob
 from econode.exec.link import Link
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.award import LATE_SECONDS, is_late
-from econode.exec.run.project_site import order_parcel
+from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
 from econode.folders.baseline import Baseline
+from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry
 from econode.formats.commands.messages import (
     BATCH_BYTES,
@@ -99,7 +100,7 @@ class Task:
     A run sees the `common` entries, and in a sweep also its input's `own`.
     """
 
-    cargo: Cargo
+    packed_job: PackedJob
     argv: Sequence[str]
     variables: Mapping[str, str]
     common: Mapping[bytes, Entry]
@@ -110,6 +111,10 @@ class Task:
     folder: Path
     """For outputs and downloads. It is removed after the verdict."""
     stdin: SharedInput | None = None
+
+    @property
+    def shipment(self) -> Shipment:
+        return self.packed_job.shipment
 
 
 def make_output(folder: Path) -> dict[int, Path]:
@@ -137,24 +142,24 @@ def collect_result(command: RemoteCommand, outcome: Outcome, output: Mapping[int
 
 
 class SellerWitness:
-    """A seller with its parcel. If it `shows_errors`, its first run's are passed on live."""
+    """A seller with its payload. If it `shows_errors`, its first run's are passed on live."""
 
     def __init__(
         self,
         job: OpenJob,
         packer: Packer,
         task: Task,
-        parcel: Parcel,
+        payload: SellerPayload,
         owner: str,
         shows_errors: bool,
     ) -> None:
         self._job = job
         self._packer = packer
         self._task = task
-        self.parcel = parcel
-        self._cores = min(task.cores, parcel.candidate.bid.cores)
+        self.payload = payload
+        self._cores = min(task.cores, payload.candidate.bid.cores)
         self._order: Order | None = None
-        self.seller = replace(parcel.candidate.seller, on_unreachable=self._give_up)
+        self.seller = replace(payload.candidate.seller, on_unreachable=self._give_up)
         self.peer = self.seller.peer
         self.name = self.seller.name
         self.owner = owner
@@ -168,12 +173,12 @@ class SellerWitness:
         if self._order is None:
             task = self._task
             seller = self.seller
-            included = self._packer.upload_surroundings(self.parcel, seller)
+            included = self._packer.upload_surroundings(self.payload, seller)
             parts = [task.common] if task.own is None else [task.common, task.own]
             display = self._job.display
-            self._order = order_parcel(
+            self._order = order_payload(
                 self._job,
-                self.parcel,
+                self.payload,
                 task.argv,
                 task.variables,
                 manifests=tuple(

@@ -7,7 +7,7 @@ from econode.exec.deliver.reporter import explain_delivery_errors, make_reporter
 from econode.exec.display import describe_cost
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.routes import SHOW
 from econode.exec.run.foreground import Ending
 from econode.exec.run.purchase import Purchase
@@ -25,7 +25,7 @@ def deliver(
 ) -> int:
     """Returns the exit code. Raises Problem."""
     display = job.display
-    shipment, command, outcome = purchase.parcel.shipment, purchase.command, ending.outcome
+    shipment, command, outcome = purchase.payload.shipment, purchase.command, ending.outcome
     history = shipment.project.history
     with explain_delivery_errors(job.short_id):
         baseline = shipment.baseline
@@ -40,7 +40,7 @@ def deliver(
     reporter = make_reporter(job, shipment)
     display.print_status(f"{state}; {reporter.describe_changes(report)}")
     if outcome.exit_code and not (ending.is_interrupted or display.closed_streams):
-        _explain_failure(job, packer, purchase.parcel, ending.output_tail)
+        _explain_failure(job, packer, purchase.payload, ending.output_tail)
     report = reporter.finish(report, may_ask=not job.options.is_confirmed)
     if outcome.exit_code is not None:
         return reporter.conclude(outcome.exit_code, report)
@@ -49,12 +49,12 @@ def deliver(
     raise ending.problem or command.find_problem() or command.seller.make_problem(outcome.failure)
 
 
-def _explain_failure(job: OpenJob, packer: Packer, parcel: Parcel, output: bytes) -> None:
+def _explain_failure(job: OpenJob, packer: Packer, payload: SellerPayload, output: bytes) -> None:
     from econode.exec.deliver.failure_hints import FailureHints  # slow to import
 
-    hints = FailureHints(parcel.shipment, job.consent, job.options.argv)
-    use = parcel.candidate.system
+    hints = FailureHints(payload.shipment, job.consent, job.options.argv)
+    use = payload.candidate.system
     installations = [path for part in use.installations for path in part.targets] if use else []
     for line in hints.explain_failure(output, bool(job.options.image), installations):
         job.display.print_status(line)
-    packer.explain_failure([parcel.candidate.peer], output)
+    packer.explain_failure([payload.candidate.peer], output)

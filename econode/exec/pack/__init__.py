@@ -1,4 +1,4 @@
-"""Stage 3: asks for the user's consent, and packs one `Parcel` for each candidate.
+"""Stage 3: asks for the user's consent, and packs one `SellerPayload` for each candidate.
 
-A parcel has the project, its packages, and an image or the user's system.
+A payload has the project, its packages, and an image or the user's system.
 """

@@ -16,7 +16,7 @@ from econode.exec.pack import dependencies
 from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
 from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
-from econode.exec.pack.payload import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.pack.question import Question
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.placer import Placer
@@ -45,8 +45,8 @@ class Packer:
     """Decides which files go to candidates, and packs them. Methods raise Problem or OSError.
 
     Invariants:
-    - A seller gets a `Parcel` only once the user's consent covers it: by `pack`, or by `admit`
-      after `may_join`. Uploads and orders need that parcel. Only an `EarlyUpload` comes before it,
+    - A seller gets a payload only once the user's consent covers it: by `pack`, or by `admit`
+      after `may_join`. Uploads and orders need that payload. Only an `EarlyUpload` comes before it,
       from a scan whose scope that consent covers.
     - A shipment includes a seller's held results only if the whole job runs at that seller. No new
       seller may join such a shipment.
@@ -60,7 +60,7 @@ class Packer:
         self._display = job.display
         self._consent = job.consent
         self._placer = placer
-        self.parcels: dict[str, Parcel] = {}
+        self.payloads: dict[str, SellerPayload] = {}
         """The newest of each seller. Without a lock, an entry is only ever replaced as a whole."""
         self.suppliers: dict[str, Supplier] = {}
         """One for each seller that gets files on demand."""
@@ -94,7 +94,7 @@ class Packer:
         runs_here: bool = False,
         chained_jobs: Collection[str] = (),
         variables: Variables | None = None,
-    ) -> Cargo:
+    ) -> PackedJob:
         """Settle with the user what goes to these sellers, scan it, and say what is left out.
 
         `chained_jobs` are the unfetched jobs that this one follows, or that will follow it.
@@ -130,20 +130,22 @@ class Packer:
             self._display.print_status_once(line)
         variables.save_terms(history, self._job.short_id)
         self._consent.note_root(shipment.scope.root)
-        parcels = [self._make_parcel(shipment, each, chosen) for each in candidates]
-        cargo = Cargo(shipment, parcels, chosen)
-        note_size(history, cargo.size)
-        return cargo
+        payloads = [self._make_payload(shipment, each, chosen) for each in candidates]
+        packed_job = PackedJob(shipment, payloads, chosen)
+        note_size(history, packed_job.size)
+        return packed_job
 
     def _find_variables(self) -> Variables:
         return Variables(read_terms(self._options, self._consent), self._options.argv)
 
-    def rescan(self, parcel: Parcel) -> Parcel:
-        """The parcel of a job's only seller, with the project's files as they are now."""
-        peer = parcel.candidate.peer
-        shipment = self._scan(peer, parcel.shipment.baseline.terms.git_view, parcel.shipment.scope)
-        self.parcels[peer] = replace(parcel, shipment=shipment)
-        return self.parcels[peer]
+    def rescan(self, payload: SellerPayload) -> SellerPayload:
+        """The payload of a job's only seller, with the project's files as they are now."""
+        peer = payload.candidate.peer
+        shipment = self._scan(
+            peer, payload.shipment.baseline.terms.git_view, payload.shipment.scope
+        )
+        self.payloads[peer] = replace(payload, shipment=shipment)
+        return self.payloads[peer]
 
     def _scan(
         self,
@@ -188,9 +190,9 @@ class Packer:
             self._early.wait()
             self._early = None
 
-    def _make_parcel(
+    def _make_payload(
         self, shipment: Shipment, candidate: Candidate, variables: Mapping[str, str]
-    ) -> Parcel:
+    ) -> SellerPayload:
         target = candidate.target
         has_own_libraries = bool(self._options.image) or target.has_own_system
         if obstacle := dependencies.find_unrunnable(shipment, target, has_own_libraries):
@@ -200,8 +202,8 @@ class Packer:
             raise candidate.seller.make_problem(obstacle, remedy)
         parts = self._pack_environment(shipment.scope, candidate)
         environment = combine([Environment(variables=variables), *parts])
-        self.parcels[candidate.peer] = Parcel(candidate, shipment, environment)
-        return self.parcels[candidate.peer]
+        self.payloads[candidate.peer] = SellerPayload(candidate, shipment, environment)
+        return self.payloads[candidate.peer]
 
     def _pack_environment(self, scope: Scope, candidate: Candidate) -> Iterator[Environment]:
         packages = self._placer.packages
@@ -300,25 +302,29 @@ class Packer:
             self._display.print_status_once(line)
 
     def _list_admitted(self) -> list[Candidate]:
-        return [parcel.candidate for parcel in list(self.parcels.values())]
+        return [payload.candidate for payload in list(self.payloads.values())]
 
     # --- further sellers --------------------------------------------------------------------------
 
     def may_join(
-        self, cargo: Cargo, peer: str, is_confirmed: bool = False, has_open_question: bool = False
+        self,
+        packed_job: PackedJob,
+        peer: str,
+        is_confirmed: bool = False,
+        has_open_question: bool = False,
     ) -> bool:
-        """Whether the user has agreed earlier that this seller gets all of the cargo.
+        """Whether the user has agreed earlier that this seller gets all of the packed job.
 
         If the job runs in this machine's system, that must be agreed for the seller, too.
         """
-        if peer in self.parcels:
+        if peer in self.payloads:
             return True
         if self._variables is not None and not self._variables.may_go(peer):
             return False
         has_system = self._options.system or any(each.system for each in self._list_admitted())
         if has_system and (has_open_question or not self._placer.system.is_agreed(peer)):
             return False
-        return self._may_get_files(cargo.shipment, peer, is_confirmed)
+        return self._may_get_files(packed_job.shipment, peer, is_confirmed)
 
     def _may_get_files(self, shipment: Shipment, peer: str, is_confirmed: bool) -> bool:
         if shipment.continuation.list_held_paths():  # those are another seller's
@@ -326,52 +332,52 @@ class Packer:
         is_known = is_confirmed or peer in read_sellers(shipment.project.history)
         return is_known and shipment.scope.extras <= self._consent.find_scope([peer]).extras
 
-    def ask_late(self, cargo: Cargo, candidate: Candidate) -> Candidate | None:
+    def ask_late(self, packed_job: PackedJob, candidate: Candidate) -> Candidate | None:
         """Ask about a further seller. Returns it, perhaps checked anew, if it then may join."""
         is_confirmed = self._options.is_confirmed
         if not (is_confirmed or self._display.can_ask()):
             return None
         if is_confirmed:
-            if packages := self._list_packages([candidate]) & cargo.shipment.scope.extras:
+            if packages := self._list_packages([candidate]) & packed_job.shipment.scope.extras:
                 self._agree_to_packages([candidate.peer], packages)
             self._settle_image([candidate])
-            if not self._may_get_files(cargo.shipment, candidate.peer, is_confirmed=True):
+            if not self._may_get_files(packed_job.shipment, candidate.peer, is_confirmed=True):
                 return None
         try:
             with self._display.lock:
                 self._settle_image([candidate])
-                _, (candidate,) = self._ask([candidate], lambda _: cargo.shipment)
+                _, (candidate,) = self._ask([candidate], lambda _: packed_job.shipment)
         except Problem as problem:
             if problem.type not in ("not-confirmed", "no-seller", UNANSWERED):
                 raise
             return None
-        may_join = self.may_join(cargo, candidate.peer, True, candidate.has_open_question)
+        may_join = self.may_join(packed_job, candidate.peer, True, candidate.has_open_question)
         return candidate if may_join else None
 
-    def admit(self, cargo: Cargo, candidate: Candidate) -> Parcel:
+    def admit(self, packed_job: PackedJob, candidate: Candidate) -> SellerPayload:
         """Pack for a further seller that `may_join`."""
         if candidate.has_open_question:  # nobody is asked in the middle of a job
             self._placer.system.stop_asking()
             candidate = self._placer.check_again(candidate)
-        parcel = self._make_parcel(cargo.shipment, candidate, cargo.variables)
+        payload = self._make_payload(packed_job.shipment, candidate, packed_job.variables)
         self._name_other_systems(self._list_admitted())
-        return parcel
+        return payload
 
-    def note_recipients(self, cargo: Cargo, candidates: Sequence[Candidate]) -> None:
+    def note_recipients(self, packed_job: PackedJob, candidates: Sequence[Candidate]) -> None:
         """Record that admitted sellers may get the project, so that `--forget` reaches them."""
-        note_sellers(cargo.shipment.project.history, _name_recipients(candidates))
+        note_sellers(packed_job.shipment.project.history, _name_recipients(candidates))
 
     # --- sending ----------------------------------------------------------------------------------
 
     def upload_surroundings(
-        self, parcel: Parcel, seller: Seller, host: Seller | None = None
+        self, payload: SellerPayload, seller: Seller, host: Seller | None = None
     ) -> bytes:
         """Clear the seller's cache if asked, and send the included files. Returns their recipe.
 
         With a `host`, that gets the files in the seller's place.
         """
         self._await_early_upload()
-        shipment, environment = parcel.shipment, parcel.environment
+        shipment, environment = payload.shipment, payload.environment
         if self._options.has_fresh_cache:
             seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
         included = [*shipment.scan.list_included(), *environment.entries.values()]

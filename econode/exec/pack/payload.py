@@ -10,7 +10,7 @@ from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import count_bytes
 
 
-class Parcel(msgspec.Struct, frozen=True):
+class SellerPayload(msgspec.Struct, frozen=True):
     """All that goes to one seller. The `Packer` makes one only with the user's consent."""
 
     candidate: Candidate
@@ -18,14 +18,14 @@ class Parcel(msgspec.Struct, frozen=True):
     environment: Environment
 
 
-class Cargo(msgspec.Struct, frozen=True):
-    """A packed project, with a parcel for each seller that was known then.
+class PackedJob(msgspec.Struct, frozen=True):
+    """A packed project, with a payload for each seller that was known then.
 
     Each run gets the user's `variables`, beside those of the options.
     """
 
     shipment: Shipment
-    parcels: Sequence[Parcel]
+    payloads: Sequence[SellerPayload]
     variables: Mapping[str, str] = {}
 
     @property

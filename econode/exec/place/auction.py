@@ -9,7 +9,7 @@ from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
-from econode.exec.place.award import Demand, Offer
+from econode.exec.place.award import AssessedBid, Demand
 from econode.pool.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid, CommandBids
@@ -119,15 +119,15 @@ class Ranking:
         is_first_run = not self._ties.known_sellers
         return self._options.is_confirmed or is_first_run or bid.peer in self._ties.known_sellers
 
-    def _make_offer(self, bid: CommandBid) -> Offer:
+    def _assess(self, bid: CommandBid) -> AssessedBid:
         upload_s = 0.0
         if bid.peer not in self._ties.known_sellers:
             bytes_per_s = bid.bytes_per_s or USUAL_BYTES_PER_SECOND
             upload_s = _SETUP_SECONDS + self._ties.project_bytes / bytes_per_s
-        return make_offer(bid, self._options.cores, upload_s)
+        return assess_bid(bid, self._options.cores, upload_s)
 
     def _score(self, bid: CommandBid) -> tuple[bool, float, int]:
-        score = award.compute_score(self._make_offer(bid), self._demand)
+        score = award.compute_score(self._assess(bid), self._demand)
         return not self._could_run(bid), score, -bid.idle_cores
 
     def _could_run(self, bid: CommandBid) -> bool:
@@ -137,13 +137,13 @@ class Ranking:
         """The bids for which a waiting command should leave an earlier round's winner."""
         bids = self.bids
         latest = next((x for x in bids if x.peer == winner.peer and not x.obstacle), winner)
-        current = self._make_offer(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
+        current = self._assess(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
         return [
             bid
             for bid in bids
             if bid.peer != winner.peer
             and self._could_run(bid)
-            and award.is_worth_moving(current, self._make_offer(bid), self._demand)
+            and award.is_worth_moving(current, self._assess(bid), self._demand)
         ]
 
     def explain_win(self, winner: CommandBid) -> Text:
@@ -164,7 +164,7 @@ class Ranking:
             return f"{cause}, though {name} bids better (" + flag("--on") + " sends it there)"
         if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
             return "it has more idle cores"
-        return award.explain_win(self._make_offer(winner), self._make_offer(rival), self._demand)
+        return award.explain_win(self._assess(winner), self._assess(rival), self._demand)
 
     def describe_bids(self, winner: CommandBid) -> list[str]:
         """One line for each bid, the winner's first."""
@@ -172,9 +172,9 @@ class Ranking:
         return lines + [_describe(bid) for bid in self.bids if bid.peer != winner.peer]
 
 
-def make_offer(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> Offer:
+def assess_bid(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> AssessedBid:
     cores = cores or bid.idle_cores
-    return Offer(bid.rate, bid.wait_s, cores, bid.speed, upload_s, bid.reputation, bid.loss)
+    return AssessedBid(bid.rate, bid.wait_s, cores, bid.speed, upload_s, bid.reputation, bid.loss)
 
 
 def _describe(bid: CommandBid) -> str:

@@ -36,7 +36,7 @@ class Demand(NamedTuple):
     is_checked: bool = False
 
 
-class Offer(NamedTuple):
+class AssessedBid(NamedTuple):
     """A seller's bid, with what the buyer knows of that seller.
 
     `rate` is in credits for a second on one core, and `cores` are those that the work would get.
@@ -62,18 +62,18 @@ _REASONS = {
 }
 
 
-def compute_score(offer: Offer, demand: Demand) -> float:
+def compute_score(bid: AssessedBid, demand: Demand) -> float:
     """Lower is better."""
-    run_s = demand.core_s / (offer.speed * max(1.0, min(offer.cores, demand.cores)))
-    wait_s = offer.wait_s * (_URGENT_WAIT_WEIGHT if demand.is_urgent else 1)
-    finish_s = _IMPATIENCE_SECONDS + offer.upload_s + wait_s + run_s
-    markup = 1 + _UNKNOWN_MARKUP * (1 - offer.reputation)
-    cost = markup * (offer.rate + _LEAST_RATE) / offer.speed
-    loss = max(0.0, offer.loss - _UNCONFIRMED_LOSS) if demand.is_checked else offer.loss
+    run_s = demand.core_s / (bid.speed * max(1.0, min(bid.cores, demand.cores)))
+    wait_s = bid.wait_s * (_URGENT_WAIT_WEIGHT if demand.is_urgent else 1)
+    finish_s = _IMPATIENCE_SECONDS + bid.upload_s + wait_s + run_s
+    markup = 1 + _UNKNOWN_MARKUP * (1 - bid.reputation)
+    cost = markup * (bid.rate + _LEAST_RATE) / bid.speed
+    loss = max(0.0, bid.loss - _UNCONFIRMED_LOSS) if demand.is_checked else bid.loss
     return finish_s * math.sqrt(cost) * math.exp(_LOSS_EXPONENT * loss)
 
 
-def explain_win(winner: Offer, rival: Offer, demand: Demand) -> str:
+def explain_win(winner: AssessedBid, rival: AssessedBid, demand: Demand) -> str:
     """The advantage without which the winner's score would suffer most."""
 
     def score_without(reason: str) -> float:
@@ -84,7 +84,7 @@ def explain_win(winner: Offer, rival: Offer, demand: Demand) -> str:
     return reason if score_without(reason) > compute_score(winner, demand) else "the bids are equal"
 
 
-def is_worth_moving(current: Offer, other: Offer, demand: Demand) -> bool:
+def is_worth_moving(current: AssessedBid, other: AssessedBid, demand: Demand) -> bool:
     """Whether a waiting command should give up its place in line for another seller."""
     is_better = _MOVE_GAIN * compute_score(other, demand) < compute_score(current, demand)
     return is_better and other.wait_s == 0

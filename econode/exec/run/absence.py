@@ -4,7 +4,7 @@ from collections.abc import Callable, Sequence
 
 from econode.exec import routes
 from econode.exec.job import OpenJob
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.candidates import make_advice
 from econode.folders.baseline import note_unfetched
 from econode.problem import Problem
@@ -13,7 +13,7 @@ from econode.text.quantities import DAY_MS, format_count
 
 def arrange_absence(
     job: OpenJob,
-    parcels: Sequence[Parcel],
+    payloads: Sequence[SellerPayload],
     may_be_off: bool,
     send_rest: Callable[[], bool] | None = None,
 ) -> None:
@@ -22,9 +22,9 @@ def arrange_absence(
     `send_rest` returns once the job needs this machine no more; False if it has ended.
     """
     link, display, short_id = job.link, job.display, job.short_id
-    history = parcels[0].shipment.project.history
+    history = payloads[0].shipment.project.history
     note_unfetched(history, short_id)
-    make_advice(job.consent, [parcel.candidate for parcel in parcels]).save(history, short_id)
+    make_advice(job.consent, [payload.candidate for payload in payloads]).save(history, short_id)
     try:
         cover = _describe_cover(link.call(routes.COVER, prefix=link.job).lasts_ms)
         if job.options.budget is not None:

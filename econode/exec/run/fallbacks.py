@@ -8,7 +8,7 @@ from econode.exec.display import format_bytes
 from econode.exec.job import OpenJob
 from econode.exec.pack.environment import SNAPSHOT_BYTES_MAX
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
@@ -19,17 +19,22 @@ from econode.problem import Problem
 from econode.schemas.starts import Spare, StartPlan
 
 
-def leave_spares(
-    job: OpenJob, placer: Placer, packer: Packer, ranking: Ranking, cargo: Cargo, has_input: bool
+def leave_fallbacks(
+    job: OpenJob,
+    placer: Placer,
+    packer: Packer,
+    ranking: Ranking,
+    packed_job: PackedJob,
+    has_input: bool,
 ) -> None:
     """Say whether the command can move, if there is another partner. Raises Problem or OSError."""
     options = job.options
-    (bought,) = cargo.parcels
+    (bought,) = packed_job.payloads
     rivals = [
         bid
         for bid in ranking.bids
         if bid.peer != bought.candidate.peer
-        and packer.may_join(cargo, bid.peer, options.is_confirmed)
+        and packer.may_join(packed_job, bid.peer, options.is_confirmed)
     ]
     if not rivals:
         return
@@ -43,24 +48,24 @@ def leave_spares(
             usable += [rival] if _is_equal(options, rival, bought.candidate) else []
     if not usable:
         return
-    parcels = [*(packer.admit(cargo, rival) for rival in usable), bought]
-    spares = tuple(_make_spare(job, packer, parcel) for parcel in parcels)
-    packer.note_recipients(cargo, usable)
-    job.link.call(routes.PLAN_START, StartPlan(spares=spares), prefix=job.link.job)
+    payloads = [*(packer.admit(packed_job, rival) for rival in usable), bought]
+    fallbacks = tuple(_make_fallback(job, packer, payload) for payload in payloads)
+    packer.note_recipients(packed_job, usable)
+    job.link.call(routes.PLAN_START, StartPlan(spares=fallbacks), prefix=job.link.job)
     names = ", ".join(rival.seller.name for rival in usable)
     job.display.print_status(f"while your node is on, it moves to {names} if that is free first")
 
 
-def _make_spare(job: OpenJob, packer: Packer, parcel: Parcel) -> Spare:
-    shipment, seller = parcel.shipment, parcel.candidate.seller
+def _make_fallback(job: OpenJob, packer: Packer, payload: SellerPayload) -> Spare:
+    shipment, seller = payload.shipment, payload.candidate.seller
     depot = seller.to_depot()
-    included = packer.upload_surroundings(parcel, seller, depot)
+    included = packer.upload_surroundings(payload, seller, depot)
     manifest = transfer.upload(depot, shipment.entries.values(), shipment.open_chunks, None)
-    encoded = messages.encode(order_upload(job, Upload(parcel, manifest, included)))
+    encoded = messages.encode(order_upload(job, Upload(payload, manifest, included)))
     return Spare(seller.peer, encoded, job.options.cores, job.options.memory_bytes)
 
 
-def _find_obstacle(bought: Parcel, has_input: bool) -> str | None:
+def _find_obstacle(bought: SellerPayload, has_input: bool) -> str | None:
     shipment = bought.shipment
     if bought.candidate.terms.has_folders:
         return "it may need a folder that this partner grants"

@@ -43,7 +43,7 @@ def attend(job: OpenJob, purchase: Purchase, early: EarlyDownload) -> Ending | N
     display = job.display
     command, order = purchase.command, purchase.order
     forwarder = _InputForwarder(job, command)
-    note_begun = partial(note_unfetched, purchase.parcel.shipment.project.history, job.short_id)
+    note_begun = partial(note_unfetched, purchase.payload.shipment.project.history, job.short_id)
     tail = bytearray()
 
     def close_output(stream: int) -> None:

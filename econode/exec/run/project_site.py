@@ -1,4 +1,4 @@
-"""Reads the `Site` of a project's command from its parcel, and from this machine."""
+"""Reads the `Site` of a project's command from its payload, and from this machine."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -9,18 +9,22 @@ from msgspec.structs import replace
 from econode.exec.job import OpenJob
 from econode.exec.pack import includes
 from econode.exec.pack.environment import Environment
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.orders import Site, Zone, make_order
 from econode.folders.placing import UMASK
 from econode.formats.commands.messages import Order
 
 
-def order_parcel(
-    job: OpenJob, parcel: Parcel, argv: Sequence[str], variables: Mapping[str, str], **fields: Any
+def order_payload(
+    job: OpenJob,
+    payload: SellerPayload,
+    argv: Sequence[str],
+    variables: Mapping[str, str],
+    **fields: Any,
 ) -> Order:
     """Like `make_order`. It changes nothing, so the threads of a sweep need no lock."""
-    candidate = parcel.candidate
-    site = _read_site(job, parcel, argv)
+    candidate = payload.candidate
+    site = _read_site(job, payload, argv)
     job_id = bytes.fromhex(job.link.job)
     fields["is_detached"] = job.options.is_detached
     return make_order(
@@ -28,15 +32,15 @@ def order_parcel(
     )
 
 
-def _read_site(job: OpenJob, parcel: Parcel, argv: Sequence[str]) -> Site:
-    shipment, packed = parcel.shipment, parcel.environment
+def _read_site(job: OpenJob, payload: SellerPayload, argv: Sequence[str]) -> Site:
+    shipment, packed = payload.shipment, payload.environment
     environment = replace(
         packed,
         variables=includes.list_cache_variables(shipment) | dict(packed.variables),
         mounts=includes.list_mounts(shipment) + packed.mounts,
     )
     if shipment.scan.dependencies:
-        environment = _add_renv(job, parcel, argv, environment)
+        environment = _add_renv(job, payload, argv, environment)
     return Site(
         shipment.scope.root,
         environment,
@@ -48,13 +52,13 @@ def _read_site(job: OpenJob, parcel: Parcel, argv: Sequence[str]) -> Site:
 
 
 def _add_renv(
-    job: OpenJob, parcel: Parcel, argv: Sequence[str], environment: Environment
+    job: OpenJob, payload: SellerPayload, argv: Sequence[str], environment: Environment
 ) -> Environment:
     from econode.exec.pack import renv_library  # most projects never need it
 
-    libraries = renv_library.list_libraries(parcel.shipment)
+    libraries = renv_library.list_libraries(payload.shipment)
     entry_point = environment.entry_point
-    if libraries and parcel.candidate.system is None:
+    if libraries and payload.candidate.system is None:
         starts_r = renv_library.starts_r(tuple(map(os.fsencode, argv)))
         if starts_r:
             entry_point += tuple(map(os.fsdecode, renv_library.make_guard(libraries)))

@@ -1,4 +1,4 @@
-"""Sends a single command's parcel to its seller, and buys the run."""
+"""Sends a single command's payload to its seller, and buys the run."""
 
 import os
 from contextlib import suppress
@@ -9,10 +9,10 @@ from econode.exec import transfer
 from econode.exec.describe.option import Interface
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.run import standard_input
 from econode.exec.run.orders import count_cores_to_buy
-from econode.exec.run.project_site import order_parcel
+from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
 from econode.folders.baseline import note_attendant, note_mcp_job
 from econode.folders.project import FileChanged
@@ -22,42 +22,42 @@ _SCANS_MAX = 3
 
 
 class Upload(msgspec.Struct, frozen=True):
-    """A parcel at its seller, with the recipes of its two manifests."""
+    """A payload at its seller, with the recipes of its two manifests."""
 
-    parcel: Parcel
+    payload: SellerPayload
     manifest: bytes
     included: bytes
 
 
 class Purchase(msgspec.Struct, frozen=True):
-    parcel: Parcel
+    payload: SellerPayload
     order: Order
     command: RemoteCommand
 
 
-def upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
+def upload(job: OpenJob, packer: Packer, payload: SellerPayload) -> Upload:
     """A file may change between the scan and its upload. The project is then scanned again."""
     for _ in range(_SCANS_MAX - 1):
         with suppress(FileChanged):
-            return _try_upload(job, packer, parcel)
-        parcel = packer.rescan(parcel)
-    return _try_upload(job, packer, parcel)
+            return _try_upload(job, packer, payload)
+        payload = packer.rescan(payload)
+    return _try_upload(job, packer, payload)
 
 
-def _try_upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
-    shipment, seller = parcel.shipment, parcel.candidate.seller
-    included = packer.upload_surroundings(parcel, seller)
+def _try_upload(job: OpenJob, packer: Packer, payload: SellerPayload) -> Upload:
+    shipment, seller = payload.shipment, payload.candidate.seller
+    included = packer.upload_surroundings(payload, seller)
     history = shipment.project.history
     source = shipment.open_unhashed_chunks
     entries, root = shipment.entries.values(), shipment.scope.root
     manifest = transfer.upload(seller, entries, source, job.display, history, root)
-    return Upload(parcel, manifest, included)
+    return Upload(payload, manifest, included)
 
 
 def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
     """The baseline is saved first, so `econode job fetch` works even if this process is killed."""
     options = job.options
-    shipment, candidate = sent.parcel.shipment, sent.parcel.candidate
+    shipment, candidate = sent.payload.shipment, sent.payload.candidate
     has_input = not options.has_terminal and standard_input.has_input(job)
     order = order_upload(job, sent, has_input, follows)
     shipment.baseline.save(shipment.project.history, job.short_id)
@@ -74,7 +74,7 @@ def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
     job.display.forward_signals(command.send_signal)
     if not (options.is_detached or order.idle_s):
         job.display.announce_attended(job.link.job)
-    return Purchase(sent.parcel, order, command)
+    return Purchase(sent.payload, order, command)
 
 
 def order_upload(
@@ -93,9 +93,9 @@ def order_upload(
 
         rows, columns = read_size() or (0, 0)
         variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
-    return order_parcel(
+    return order_payload(
         job,
-        sent.parcel,
+        sent.payload,
         options.argv,
         variables,
         manifests=(sent.manifest,),

@@ -17,7 +17,7 @@ from econode.exec.path_names import PathNames
 from econode.exec.place.placer import Placer
 from econode.exec.place.refusals import explain_no_seller
 from econode.exec.routes import CANCEL, SHOW
-from econode.exec.sweeps.coordinator import Attendance, HomePlace
+from econode.exec.sweeps.coordinator import LocalWorker, SweepCoordinator
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.run_records import Present, list_baseline, list_changed
@@ -67,21 +67,25 @@ def _gather(
     for obstacle in problems if candidates else [explain_no_seller(problems)]:
         job.display.print_status_once(obstacle.texts.detail)
     packed = sweep.pack(packer, candidates, runs_here)
-    attendance = Attendance(packed)
-    shipment = packed.cargo.shipment
+    coordinator = SweepCoordinator(packed)
+    shipment = packed.shipment
     Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job.short_id)
-    names = [NotedInput(x.number, os.fsencode(x.text), b"", b"", []) for x in attendance.items]
+    names = [NotedInput(x.number, os.fsencode(x.text), b"", b"", []) for x in coordinator.items]
     SweepNotes(os.getcwdb(), "", names, None, {}).save(shipment.project.history, job.short_id)
-    home = own.open_place(packed, attendance, cleanup) if own and runs_here else HomePlace(shipment)
+    home = (
+        own.open_worker(packed, coordinator, cleanup)
+        if own and runs_here
+        else LocalWorker(shipment)
+    )
     sampler = None
     if job.options.is_checked:
         from econode.exec.checks.recruiter import Recruiter  # slow to import
         from econode.exec.sweeps.sampler import Sampler
 
         recruiter = Recruiter(job, placer, packer, sweep.program, own)
-        sampler = Sampler(packed, attendance, home, recruiter)
+        sampler = Sampler(packed, coordinator, home, recruiter)
         sampler.require_checkers()
-    return Crew(packed, packer, attendance, home, sampler)
+    return Crew(packed, packer, coordinator, home, sampler)
 
 
 def _close(job: OpenJob, done: int, failures: Mapping[Item, Text]) -> str:
@@ -99,8 +103,8 @@ class _Attendant:
         self._crew = crew
         self._scout = scout
         self._sweep = crew.packed.sweep
-        self._shipment = crew.packed.cargo.shipment
-        self._attendance = crew.attendance
+        self._shipment = crew.packed.shipment
+        self._coordinator = crew.coordinator
         self._job = self._sweep.job
         self._display = self._job.display
         self._edited_code: set[bytes] = set()
@@ -109,28 +113,28 @@ class _Attendant:
         self._start = msgspec.structs.replace(crew.packed.describe_start(), listing=listing)
 
     def run(self) -> int:
-        attendance = self._attendance
+        coordinator = self._coordinator
         try:
             self._announce()
             self._note_start()
             if self._crew.home.slots:
-                attendance.places.append(self._crew.home)
+                coordinator.workers.append(self._crew.home)
             self._scout.start()
             self._follow()
         except BaseException as error:  # whatever ends the job, its processes must end too
             self._stop(error)
             self._note_written()
-            if attendance.runs_by_location:
+            if coordinator.runs_by_location:
                 self._print_interruption()
             raise
         self._note_written()
-        if attendance.fatal_error is not None:
-            self._stop(attendance.fatal_error)
-            raise attendance.fatal_error
+        if coordinator.fatal_error is not None:
+            self._stop(coordinator.fatal_error)
+            raise coordinator.fatal_error
         exit_code = self._print_summary()
         if self._edited_code:
             raise self._explain_edit()
-        if not attendance.failures:
+        if not coordinator.failures:
             self._sweep.take_over_followers()
         return exit_code
 
@@ -170,19 +174,19 @@ class _Attendant:
 
     def _announce(self) -> None:
         packed, slots_here = self._crew.packed, self._crew.home.slots
-        if packed.cargo.parcels:
+        if packed.packed_job.payloads:
             packed.announce_hidden_inputs()
-        if packed.cargo.parcels and slots_here and packed.home_only:
+        if packed.packed_job.payloads and slots_here and packed.home_only:
             count = format_count(len(packed.home_only), "input")
             line = f"{count} can only run here, in the real folder; " + flag("--dry-run")
             line += " says why a file stays, and " + flag("--root") + " or " + flag("--include")
             self._display.print_status(line + " sends more")
         locations = [f"{slots_here} here"] if slots_here else []
-        for parcel in packed.cargo.parcels:
-            bid = parcel.candidate.bid
+        for payload in packed.packed_job.payloads:
+            bid = payload.candidate.bid
             limit = "up to " if bid.free_cores < bid.cores else ""
             slots = self._sweep.count_slots(bid, bid.cores)
-            locations.append(f"{limit}{slots} at {parcel.candidate.seller.name}")
+            locations.append(f"{limit}{slots} at {payload.candidate.seller.name}")
         left = format_count(len(self._sweep.pending), "input")
         job = self._job
         self._display.print_status(
@@ -191,19 +195,19 @@ class _Attendant:
         self._display.announce_attended(job.link.job)
 
     def _follow(self) -> None:
-        attendance = self._attendance
+        coordinator = self._coordinator
         reported_s = time.monotonic()
-        while not attendance.is_over.is_set():
-            attendance.take_turn()
+        while not coordinator.is_over.is_set():
+            coordinator.take_turn()
             if time.monotonic() > reported_s + _REPORT_SECONDS:
                 reported_s = time.monotonic()
                 self._show_progress()
-        if attendance.fatal_error is None:
-            for place in list(self._scout.places.values()):
-                place.finish()
+        if coordinator.fatal_error is None:
+            for worker in list(self._scout.workers.values()):
+                worker.finish()
 
     def _show_progress(self) -> None:
-        done, failed = self._attendance.done, self._attendance.failed
+        done, failed = self._coordinator.done, self._coordinator.failed
         self._display.show_progress(f"{done} of {len(self._sweep.items)} done, {failed} failed")
         state = ""
         with suppress(Problem):  # the node is restarting
@@ -212,48 +216,48 @@ class _Attendant:
             raise Problem("job-cancelled", "the job was cancelled")
 
     def _stop(self, cause: BaseException) -> None:
-        attendance = self._attendance
+        coordinator = self._coordinator
         with self._display.lock:
-            attendance.is_over.set()
+            coordinator.is_over.set()
         link = self._job.link
         try:
             # The report comes first, since the node cancels a job whose line closes without one.
             with suppress(Problem):  # the node has stopped
                 if isinstance(cause, KeyboardInterrupt):
                     link.call(CANCEL, prefix=link.job)
-                self._job.report(done=attendance.done, failed=attendance.failed, closed=True)
+                self._job.report(done=coordinator.done, failed=coordinator.failed, closed=True)
         finally:
             link.runs.close()
             self._crew.home.stop()
 
     def _print_interruption(self) -> None:
         link = self._job.link
-        line = f"stopped after {format_count(self._attendance.done, 'input')}"
+        line = f"stopped after {format_count(self._coordinator.done, 'input')}"
         with suppress(Problem):  # the node has stopped
             # The runs that were just cancelled may still bill their last seconds.
             line += f", {describe_cost(link.call(SHOW, prefix=link.job))} so far"
         self._display.print_status(f"{line}; " + flag("--resume") + " does the rest")
-        make_reporter(self._job, self._shipment).finish(self._attendance.report, may_ask=False)
+        make_reporter(self._job, self._shipment).finish(self._coordinator.report, may_ask=False)
 
     def _print_summary(self) -> int:
-        attendance = self._attendance
-        failures = attendance.failures
+        coordinator = self._coordinator
+        failures = coordinator.failures
         for item, reason in failures.items():
             self._display.report_failed_input(item.text, reason)
-        self._crew.packer.explain_failure(attendance.failing_sellers)
+        self._crew.packer.explain_failure(coordinator.failing_sellers)
         if self._crew.sampler is not None:
             self._crew.sampler.print_summary()
-        line = f"{attendance.done} of {len(self._sweep.items)} done"
-        if counts := [f"{count} {where}" for where, count in attendance.runs_by_location.items()]:
+        line = f"{coordinator.done} of {len(self._sweep.items)} done"
+        if counts := [f"{count} {where}" for where, count in coordinator.runs_by_location.items()]:
             line += f" (ran {', '.join(counts)})"
-        line += _close(self._job, attendance.done, failures)
+        line += _close(self._job, coordinator.done, failures)
         remedy = "; " + flag("--resume") + " runs only the failed inputs" if failures else ""
-        if attendance.report == Report():
+        if coordinator.report == Report():
             self._display.print_status(line + remedy)
             return 1 if failures else 0
         reporter = make_reporter(self._job, self._shipment)
         held = Acceptance(self._shipment.project, self._job.short_id).list_held()
-        report = replace(attendance.report, held=held)
+        report = replace(coordinator.report, held=held)
         self._display.print_status(f"{line}; {reporter.describe_changes(report)}" + remedy)
         report = reporter.finish(report, may_ask=not self._job.options.is_confirmed)
         files = OutdatedFiles(self._shipment.project, self._shipment.baseline.terms)

@@ -51,7 +51,7 @@ _FAILURE_CHARS_MAX = 500
 _NOT_SENT = "it is not among the files that are sent; see " + flag("--dry-run")
 
 
-class Place:
+class SweepWorker:
     """One machine of the sweep. Without a `sale`, `start` runs each input to its end."""
 
     def __init__(self, peer: str | None, name: str, slots: int) -> None:
@@ -75,10 +75,10 @@ class Place:
         """Begin these runs. It must not block."""
 
     def fetch(self, run: SweepRun) -> None:
-        """Begin to deliver a run that has ended in the place's queue. It must not block."""
+        """Begin to deliver a run that has ended in the worker's queue. It must not block."""
 
 
-class HomePlace(Place):
+class LocalWorker(SweepWorker):
     """The user's own machine. This base runs no input, and reads the project's own files."""
 
     def __init__(self, shipment: Shipment, slots: int = 0) -> None:
@@ -97,8 +97,11 @@ class HomePlace(Place):
         """End the processes of its runs."""
 
 
-class Attendance:
-    """`items` are the inputs in the node's order: those that can only run here come first."""
+class SweepCoordinator:
+    """Passes the node's duties to the workers, and records each input's result.
+
+    `items` are the inputs in the node's order: those that can only run here come first.
+    """
 
     def __init__(self, packed: PackedSweep) -> None:
         self._packed = packed
@@ -114,14 +117,14 @@ class Attendance:
         self._plans = {item: packed.plan_run(item) for item in sweep.pending}
         self._reports: dict[Item, Report] = {}
         """The deliveries of the runs that have yet to be recorded."""
-        project = packed.cargo.shipment.project
+        project = packed.shipment.project
         self._prefix = project.prefix
         self._recorder = Recorder(
             sweep.resume_log, sweep.job.short_id, project, sweep.list_skipped_keys()
         )
-        self.places: list[Place] = []
+        self.workers: list[SweepWorker] = []
         self.expected = 0
-        """The number of places that are being opened."""
+        """The number of workers that are being opened."""
         self.done = len(sweep.items) - len(sweep.pending)
         self.failed = 0
         self.failing_sellers: set[str] = set()
@@ -145,16 +148,16 @@ class Attendance:
 
         threading.Thread(target=guard, daemon=True).start()
 
-    def open_place(self, make: Callable[[], Place | None]) -> None:
-        """Have a thread make a place, which then joins. The sweep waits for it if it must."""
+    def open_worker(self, make: Callable[[], SweepWorker | None]) -> None:
+        """Have a thread make a worker, which then joins. The sweep waits for it if it must."""
 
         def join() -> None:
-            place = None
+            worker = None
             try:
-                place = make()
+                worker = make()
             finally:
                 with self._display.lock:
-                    self.places += [place] if place else []
+                    self.workers += [worker] if worker else []
                     self.expected -= 1
 
         with self._display.lock:
@@ -169,84 +172,84 @@ class Attendance:
         self._news.wait(_EAGER_TURN_SECONDS if is_eager else _TURN_SECONDS)
         self._news.clear()
         with self._display.lock:
-            places = list(self.places)
+            workers = list(self.workers)
             turn = SweepTurn(
-                self._packed.cargo.shipment.scope.root,
+                self._packed.shipment.scope.root,
                 self._sweep.cores,
                 len(self.items),
                 len(self._packed.home_only),
                 bool(self.expected),
-                tuple(map(_take_news, places)),
+                tuple(map(_take_news, workers)),
             )
         if self.is_over.is_set():
             return
         response = self._link.call_patiently(routes.SWEEP_TURN, turn, prefix=self._link.job)
-        if any(place.sale for place in places):
+        if any(worker.sale for worker in workers):
             self._link.connect()  # after the node's restart, this resumes the arrays' purchases
-        for place, duties in zip(places, response.places, strict=True):
-            self._begin_duties(place, duties)
+        for worker, duties in zip(workers, response.places, strict=True):
+            self._begin_duties(worker, duties)
         if response.is_finished:
             self.is_over.set()
 
-    def _begin_duties(self, place: Place, duties: PlaceDuties) -> None:
-        place.duties = duties
-        starts = [run for run in duties.to_start if (False, run) not in place.taken]
-        fetches = [run for run in duties.to_fetch if (True, run) not in place.taken]
-        place.taken = {(False, x) for x in duties.to_start} | {(True, x) for x in duties.to_fetch}
-        if place.sale and (starts or fetches):
+    def _begin_duties(self, worker: SweepWorker, duties: PlaceDuties) -> None:
+        worker.duties = duties
+        starts = [run for run in duties.to_start if (False, run) not in worker.taken]
+        fetches = [run for run in duties.to_fetch if (True, run) not in worker.taken]
+        worker.taken = {(False, x) for x in duties.to_start} | {(True, x) for x in duties.to_fetch}
+        if worker.sale and (starts or fetches):
             self._eager_until_s = time.monotonic() + _EAGER_SECONDS
         if starts:
-            place.start(starts)
+            worker.start(starts)
         for run in fetches:
-            place.fetch(run)
-        if duties.waits and place.sale:
-            self._display.show_progress(f"{place.name}: {duties.waits}")
+            worker.fetch(run)
+        if duties.waits and worker.sale:
+            self._display.show_progress(f"{worker.name}: {duties.waits}")
         if duties.remark:
             self._display.print_status_once(
-                f"{place.name}: {duties.remark}; other machines take over"
+                f"{worker.name}: {duties.remark}; other machines take over"
             )
 
-    def has_idle_elsewhere(self, place: Place) -> bool:
-        return any(other.duties.is_idle for other in self.places if other is not place)
+    def has_idle_elsewhere(self, worker: SweepWorker) -> bool:
+        return any(other.duties.is_idle for other in self.workers if other is not worker)
 
-    # --- for the places' threads ------------------------------------------------------------------
+    # --- for the workers' threads -----------------------------------------------------------------
 
-    def note_sent(self, place: Place, runs: Sequence[SweepRun]) -> None:
+    def note_sent(self, worker: SweepWorker, runs: Sequence[SweepRun]) -> None:
         with self._display.lock:
-            place.sent += runs
+            worker.sent += runs
         self._news.set()
 
-    def carry_out(self, place: Place, run: SweepRun, work: Work) -> None:
+    def carry_out(self, worker: SweepWorker, run: SweepRun, work: Work) -> None:
         """Have a thread do the work for one input, print its output, and report its end."""
-        self.spawn(partial(self._carry_out, place, run, work))
+        self.spawn(partial(self._carry_out, worker, run, work))
 
-    def _carry_out(self, place: Place, run: SweepRun, work: Work) -> None:
+    def _carry_out(self, worker: SweepWorker, run: SweepRun, work: Work) -> None:
         item = self.items[run.index]
         with tempfile.TemporaryFile() as out, tempfile.TemporaryFile() as errors:
             output = {STDOUT: out, STDERR: errors}
             try:
                 outcome = work(item, run, output)
             except (Problem, OSError) as error:
-                self.note_error(place, run, error)
+                self.note_error(worker, run, error)
                 return
             if outcome.is_machines_failure:
-                self._note_fault(place, run, outcome)
+                self._note_fault(worker, run, outcome)
             else:
-                self._finish(place, run, outcome, output)
+                self._finish(worker, run, outcome, output)
 
-    def note_error(self, place: Place, run: SweepRun, error: Problem | OSError) -> None:
+    def note_error(self, worker: SweepWorker, run: SweepRun, error: Problem | OSError) -> None:
         """An input could not begin at a machine."""
-        self._note_fault(place, run, Outcome(failure=name_cause(error), has_begun=False))
+        self._note_fault(worker, run, Outcome(failure=name_cause(error), has_begun=False))
 
-    def _note_fault(self, place: Place, run: SweepRun, outcome: Outcome) -> None:
+    def _note_fault(self, worker: SweepWorker, run: SweepRun, outcome: Outcome) -> None:
         """A machine has failed an input. The node gives it to another, if there is one."""
         with self._display.lock:
             if not self.is_over.is_set():
-                self.failures[self.items[run.index]] = f"{place.name}: {outcome.failure}"
-                place.results.append(_make_result(run, outcome))
+                self.failures[self.items[run.index]] = f"{worker.name}: {outcome.failure}"
+                worker.results.append(_make_result(run, outcome))
         self._news.set()
 
-    def _finish(self, place: Place, run: SweepRun, outcome: Outcome, output: Output) -> None:
+    def _finish(self, worker: SweepWorker, run: SweepRun, outcome: Outcome, output: Output) -> None:
         item = self.items[run.index]
         failure = outcome.failure or explain_failure(outcome.exit_code or 0, Report())
         with self._display.lock:
@@ -260,15 +263,15 @@ class Attendance:
                 file.seek(0)
                 while data := file.read(BATCH_BYTES):
                     self._display.write(stream, data)
-            self.runs_by_location[place.location] += 1
+            self.runs_by_location[worker.location] += 1
             if failure:
-                self.failures[item] = f"{failure}, {place.location}"
+                self.failures[item] = f"{failure}, {worker.location}"
                 self.failed += 1
-                self.failing_sellers.update(filter(None, [place.peer]))
+                self.failing_sellers.update(filter(None, [worker.peer]))
             else:
                 self.failures.pop(item, None)
                 self.done += 1
-            place.results.append(_make_result(run, outcome))
+            worker.results.append(_make_result(run, outcome))
 
     def _record(self, item: Item, failure: str) -> str:
         plan = self._plans[item]
@@ -304,10 +307,12 @@ def name_cause(error: Problem | OSError) -> str:
     return str(error.reason if isinstance(error, SellerFailed) else error)
 
 
-def _take_news(place: Place) -> SweepPlace:
-    news = SweepPlace(place.peer, place.sale, place.slots, tuple(place.sent), tuple(place.results))
-    place.sent = []
-    place.results = []
+def _take_news(worker: SweepWorker) -> SweepPlace:
+    news = SweepPlace(
+        worker.peer, worker.sale, worker.slots, tuple(worker.sent), tuple(worker.results)
+    )
+    worker.sent = []
+    worker.results = []
     return news
 
 

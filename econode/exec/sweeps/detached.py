@@ -130,14 +130,14 @@ def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
     shares = _Shares(sweep, placer)
     packed = sweep.pack(packer, [share.candidate for share in shares.by_peer.values()], False)
     if unsent := next((item for item in sweep.pending if item in packed.home_only), None):
-        raise _explain_unsent(unsent, packed.cargo.shipment)
+        raise _explain_unsent(unsent, packed.shipment)
     packed.announce_hidden_inputs()
     may_be_off = _Detacher(packed, packer, shares).run()
     try:
         sweep.take_over_followers()
     except (Problem, OSError) as error:  # the job runs, so the user needs its id
         job.display.print_status(f"the jobs after the resumed one still wait for that: {error}")
-    arrange_absence(job, packed.cargo.parcels, may_be_off)
+    arrange_absence(job, packed.packed_job.payloads, may_be_off)
     return 0
 
 
@@ -150,8 +150,8 @@ class _Detacher:
         self._sweep = packed.sweep
         self._job = packed.sweep.job
         self._display = self._job.display
-        self._shipment = packed.cargo.shipment
-        self._parcels = {parcel.candidate.peer: parcel for parcel in packed.cargo.parcels}
+        self._shipment = packed.shipment
+        self._payloads = {payload.candidate.peer: payload for payload in packed.packed_job.payloads}
         self._items = packed.sweep.pending
         self._sellers = shares
         self._shares = shares.by_peer
@@ -233,7 +233,7 @@ class _Detacher:
                 if not share.is_bought:
                     share.is_bought = True
                     self._packed.buy_array(
-                        share.command, self._parcels[peer], share.common, share.included
+                        share.command, self._payloads[peer], share.common, share.included
                     )
             for peer, share in list(self._shares.items()):
                 with self._sellers.drop_on_failure(peer):
@@ -258,7 +258,7 @@ class _Detacher:
     def _upload(self, share: _Share, items: list[Item]) -> None:
         seller = share.command.seller
         source = self._shipment.open_chunks
-        share.included = self._packer.upload_surroundings(self._parcels[seller.peer], seller)
+        share.included = self._packer.upload_surroundings(self._payloads[seller.peer], seller)
         common = self._packed.division.common.values()
         share.common = transfer.upload(seller, common, source, self._display)
         own = {entry for item in items for entry in self._list_own(item)}

@@ -14,9 +14,9 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Verdict
 from econode.exec.checks.witnesses import Runner, Task, collect_result, make_output
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output
+from econode.exec.sweeps.coordinator import LocalWorker, Output, SweepCoordinator
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep
 from econode.folders.placing import Report
@@ -35,11 +35,15 @@ class Sampler:
     """
 
     def __init__(
-        self, packed: PackedSweep, attendance: Attendance, home: HomePlace, recruiter: Recruiter
+        self,
+        packed: PackedSweep,
+        coordinator: SweepCoordinator,
+        home: LocalWorker,
+        recruiter: Recruiter,
     ) -> None:
         self._packed = packed
         self._job = packed.sweep.job
-        self._attendance = attendance
+        self._coordinator = coordinator
         self._home = home
         self._recruiter = recruiter
         self._checks = Checks(self._job, recruiter)
@@ -54,11 +58,11 @@ class Sampler:
 
     def require_checkers(self) -> None:
         """Raise Problem unless each seller has a checker. Any question comes before the work."""
-        refuse_held_results(self._packed.cargo.shipment, counts_missing=False)
+        refuse_held_results(self._packed.shipment, counts_missing=False)
         with open_scratch() as folder:
             task = self._make_task(self._packed.sweep.items[0], (), folder)
-            for parcel in self._packed.cargo.parcels:
-                first = self._recruiter.make_witness(task, parcel)
+            for payload in self._packed.packed_job.payloads:
+                first = self._recruiter.make_witness(task, payload)
                 second = self._recruiter.recruit(task, [first])
                 if isinstance(second, Message):
                     raise refuse_unchecked(self._job.display, second)
@@ -74,7 +78,7 @@ class Sampler:
         argv, variables = packed.sweep.fill_command(item)
         common = packed.division.common
         return Task(
-            packed.cargo,
+            packed.packed_job,
             argv,
             variables,
             {path: common[path] for path in common.keys() - unsent} if unsent else common,
@@ -88,7 +92,7 @@ class Sampler:
     def check(
         self,
         item: Item,
-        parcel: Parcel,
+        payload: SellerPayload,
         unsent: Collection[bytes],
         command: RemoteCommand,
         outcome: Outcome,
@@ -97,7 +101,7 @@ class Sampler:
         """Check a run, and deliver the confirmed result. Its output replaces that in `output`."""
         with open_scratch() as folder:
             task = self._make_task(item, unsent, folder)
-            first = self._recruiter.make_witness(task, parcel)
+            first = self._recruiter.make_witness(task, payload)
             saved = make_output(folder)
             for stream, file in output.items():
                 file.seek(0)
@@ -108,10 +112,10 @@ class Sampler:
             result = collect_result(command, outcome, saved)
             runner = Runner(self._job.link, outcome.run_ms / 1_000)
             with self._checks.decide(task, runner, {first: result}) as verdict:
-                self._note(verdict, parcel.candidate.peer)
+                self._note(verdict, payload.candidate.peer)
                 if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
                     self._job.display.print_status(f"{item.text}: {describe(verdict)}")
-                with self._attendance.stop_if_undelivered(item):
+                with self._coordinator.stop_if_undelivered(item):
                     report = self._checks.deliver(task, verdict, str(item.number))
                 if verdict.winner is None:
                     return report, Outcome(

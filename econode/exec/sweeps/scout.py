@@ -8,14 +8,14 @@ from functools import partial
 from math import inf
 
 from econode.exec import transfer
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.auction import Ties
 from econode.exec.place.candidates import announce_limits
 from econode.exec.place.placer import Placer
-from econode.exec.sweeps.coordinator import Place
+from econode.exec.sweeps.coordinator import SweepWorker
 from econode.exec.sweeps.seller_workers import (
     Crew,
-    SellerPlace,
+    SellerWorker,
     SentFiles,
 )
 from econode.folders.project import FileChanged
@@ -33,23 +33,23 @@ class Scout:
         self._crew = crew
         self._placer = placer
         self._packed = crew.packed
-        self._attendance = crew.attendance
+        self._coordinator = crew.coordinator
         self._job = crew.packed.sweep.job
         self._display = self._job.display
-        self.places: dict[str, SellerPlace] = {}
-        """The newest place of each seller."""
+        self.workers: dict[str, SellerWorker] = {}
+        """The newest worker of each seller."""
         self._opening: set[str] = set()
         self._tries = Counter[str]()
         self._next_try_s: dict[str, float] = {}
 
     def start(self) -> None:
-        for parcel in self._packed.cargo.parcels:
-            self._take_try(parcel.candidate.peer)
-            self._begin_opening(parcel, is_late=False)
-        self._attendance.spawn(self._scout)
+        for payload in self._packed.packed_job.payloads:
+            self._take_try(payload.candidate.peer)
+            self._begin_opening(payload, is_late=False)
+        self._coordinator.spawn(self._scout)
 
     def _scout(self) -> None:
-        while not self._attendance.is_over.wait(_SCOUT_SECONDS):
+        while not self._coordinator.is_over.wait(_SCOUT_SECONDS):
             bids = []
             with suppress(Problem):  # the node restarts, or the partner of --on has paused
                 ranking = self._job.auction.rank(Ties(self._job.consent.list_sellers()))
@@ -72,41 +72,41 @@ class Scout:
     def _use(self, bid: CommandBid) -> None:
         if bid.peer in self._opening:
             return
-        if (place := self.places.get(bid.peer)) and place.duties.is_open:
+        if (worker := self.workers.get(bid.peer)) and worker.duties.is_open:
             return
-        packer, cargo = self._crew.packer, self._packed.cargo
-        if not (self._take_try(bid.peer) and packer.may_join(cargo, bid.peer)):
+        packer, packed_job = self._crew.packer, self._packed.packed_job
+        if not (self._take_try(bid.peer) and packer.may_join(packed_job, bid.peer)):
             return
         candidate = self._placer.check(bid, self._packed.sweep.program)
-        parcel = packer.admit(cargo, candidate)
+        payload = packer.admit(packed_job, candidate)
         self._display.print_status(f"{candidate.seller.name} joins the job")
         if self._crew.home.shares_real_folder:
             line = "its runs get only the files that " + flag("--dry-run") + " lists"
             self._display.print_status_once(line)
         self._packed.announce_hidden_inputs()
-        self._begin_opening(parcel, is_late=True)
+        self._begin_opening(payload, is_late=True)
 
-    def _begin_opening(self, parcel: Parcel, is_late: bool) -> None:
-        self._opening.add(parcel.candidate.peer)
-        self._attendance.open_place(partial(self._open, parcel, is_late))
+    def _begin_opening(self, payload: SellerPayload, is_late: bool) -> None:
+        self._opening.add(payload.candidate.peer)
+        self._coordinator.open_worker(partial(self._open, payload, is_late))
 
-    def _open(self, parcel: Parcel, is_late: bool) -> Place | None:
-        candidate = parcel.candidate
+    def _open(self, payload: SellerPayload, is_late: bool) -> SweepWorker | None:
+        candidate = payload.candidate
         announce_limits(self._job, candidate)
         try:
-            place = SellerPlace(self._crew, parcel, self._send_files(parcel, is_late))
-            self.places[candidate.peer] = place
+            worker = SellerWorker(self._crew, payload, self._send_files(payload, is_late))
+            self.workers[candidate.peer] = worker
         except Problem as problem:
-            if not self._attendance.is_over.is_set():
+            if not self._coordinator.is_over.is_set():
                 self._display.print_status(problem.texts.detail)
             return None
         finally:
             self._opening.discard(candidate.peer)
-        return place
+        return worker
 
-    def _send_files(self, parcel: Parcel, is_late: bool) -> SentFiles:
-        seller = parcel.candidate.seller
-        included = self._crew.packer.upload_surroundings(parcel, seller)
+    def _send_files(self, payload: SellerPayload, is_late: bool) -> SentFiles:
+        seller = payload.candidate.seller
+        included = self._crew.packer.upload_surroundings(payload, seller)
         common = dict(self._packed.division.common)
         while True:
             try:

@@ -13,9 +13,15 @@ import msgspec
 from econode.exec import transfer
 from econode.exec.link import Seller
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Parcel
+from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.remote_command import RemoteCommand
-from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output, Place, name_cause
+from econode.exec.sweeps.coordinator import (
+    LocalWorker,
+    Output,
+    SweepCoordinator,
+    SweepWorker,
+    name_cause,
+)
 from econode.exec.sweeps.notes import TRANSFERS_AT_ONCE
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep, await_array
@@ -52,28 +58,28 @@ class Crew:
 
     packed: PackedSweep
     packer: Packer
-    attendance: Attendance
-    home: HomePlace
+    coordinator: SweepCoordinator
+    home: LocalWorker
     sampler: "Sampler | None"
 
 
-class SellerPlace(Place):
+class SellerWorker(SweepWorker):
     """One seller. It gets one array, which ends with this command."""
 
-    def __init__(self, crew: Crew, parcel: Parcel, files: SentFiles) -> None:
+    def __init__(self, crew: Crew, payload: SellerPayload, files: SentFiles) -> None:
         """Buy the array. Raises Problem."""
-        self._seller, bid = parcel.candidate.seller, parcel.candidate.bid
+        self._seller, bid = payload.candidate.seller, payload.candidate.bid
         slots = crew.packed.sweep.count_slots(bid, bid.cores)
         super().__init__(self._seller.peer, self._seller.name, slots)
         self._crew = crew
-        self._parcel = parcel
+        self._payload = payload
         self._packed = crew.packed
         self._sweep = crew.packed.sweep
-        self._attendance = crew.attendance
+        self._coordinator = crew.coordinator
         self._files = files
         self._transfers = threading.Semaphore(TRANSFERS_AT_ONCE)
         self._array = RemoteCommand(self._make_seller())
-        self._packed.buy_array(self._array, parcel, files.manifest, files.included)
+        self._packed.buy_array(self._array, payload, files.manifest, files.included)
         try:
             await_array(self._array)
         except Problem:
@@ -81,7 +87,7 @@ class SellerPlace(Place):
             raise
         self.sale = self._array.run
         self._unsent = queue.SimpleQueue[SweepRun]()
-        self._attendance.spawn(self._keep_sending)
+        self._coordinator.spawn(self._keep_sending)
 
     def _make_seller(self) -> Seller:
         """For one input's requests, which give up once the seller is long gone and another idle."""
@@ -90,8 +96,10 @@ class SellerPlace(Place):
         def give_up(unreachable_s: float) -> None:
             ran_s = time.monotonic() - began_s - unreachable_s
             is_overdue = unreachable_s >= max(ATTENDED_UNREACHABLE_SECONDS_MIN, ran_s)
-            attendance = self._attendance
-            if attendance.is_over.is_set() or (is_overdue and attendance.has_idle_elsewhere(self)):
+            coordinator = self._coordinator
+            if coordinator.is_over.is_set() or (
+                is_overdue and coordinator.has_idle_elsewhere(self)
+            ):
                 raise self._seller.make_problem(UNREACHABLE)
             self._seller.link.display.show_progress(f"waiting for {self.name}")
 
@@ -102,7 +110,7 @@ class SellerPlace(Place):
 
     def _send_again_if_suspect(self, seller: Seller) -> None:
         if self.duties.is_suspect:  # it may have lost the files
-            self._crew.packer.upload_surroundings(self._parcel, seller)
+            self._crew.packer.upload_surroundings(self._payload, seller)
             transfer.upload(seller, self._files.common, self._crew.home.open_chunks, None)
 
     def _show_wait(self, progress: Progress) -> None:
@@ -124,10 +132,10 @@ class SellerPlace(Place):
         sampler = self._crew.sampler
         if sampler is not None and sampler.draws(self._seller.peer):
             unsent = self._files.unsent
-            checked = sampler.check(item, self._parcel, unsent, command, outcome, output)
-            return self._attendance.conclude(item, *checked)
+            checked = sampler.check(item, self._payload, unsent, command, outcome, output)
+            return self._coordinator.conclude(item, *checked)
         baseline = self._packed.make_baseline(item, self._files.unsent)
-        with self._transfers, self._attendance.stop_if_undelivered(item):
+        with self._transfers, self._coordinator.stop_if_undelivered(item):
             seller = command.seller
             run = Run(
                 self._sweep.job.short_id,
@@ -136,9 +144,9 @@ class SellerPlace(Place):
                 baseline,
                 str(item.number),
             )
-            delivery = Delivery(self._parcel.shipment.project, run)
+            delivery = Delivery(self._payload.shipment.project, run)
             report = command.fetch(outcome, delivery, None)
-        return self._attendance.conclude(item, report, outcome)
+        return self._coordinator.conclude(item, report, outcome)
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
@@ -155,19 +163,19 @@ class SellerPlace(Place):
             except (Problem, OSError) as error:
                 cause = self._array.find_problem() or error
                 for run in batch:
-                    self._attendance.note_error(self, run, cause)
+                    self._coordinator.note_error(self, run, cause)
             else:
-                self._attendance.note_sent(self, batch)
+                self._coordinator.note_sent(self, batch)
 
     def _may_grow(self, batch: Sequence[SweepRun]) -> bool:
-        items = (self._attendance.items[run.index] for run in batch)
+        items = (self._coordinator.items[run.index] for run in batch)
         size = sum(count_bytes(entry.recipe) for item in items for entry in self._list_own(item))
         return len(batch) < _BATCH_INPUTS and size < _BATCH_BYTES
 
     def _send(self, batch: Sequence[SweepRun]) -> None:
         seller = self._make_seller()
         self._send_again_if_suspect(seller)
-        items = [self._attendance.items[run.index] for run in batch]
+        items = [self._coordinator.items[run.index] for run in batch]
         own = {entry for item in items for entry in self._list_own(item)}
         transfer.upload(seller, own, self._crew.home.open_chunks, None)
         _, recipes = transfer.upload_manifests(seller, map(self._list_own, items))
@@ -179,7 +187,7 @@ class SellerPlace(Place):
             raise seller.make_problem("it no longer has this job")
 
     def fetch(self, run: SweepRun) -> None:
-        self._attendance.carry_out(self, run, self._fetch)
+        self._coordinator.carry_out(self, run, self._fetch)
 
     def finish(self) -> None:
         """End the sale, and wait for its bill. Call this once no input is left."""

@@ -20,11 +20,11 @@ from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input
 from econode.exec.job import OpenJob
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
-from econode.exec.run.project_site import order_parcel
+from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.sweeps.division import Division, find_path
 from econode.exec.sweeps.resume_log import Item, ResumeLog, make_items, name_topic
@@ -258,10 +258,10 @@ class PackedSweep:
     The `home_only` inputs name files that exist here, but are not sent.
     """
 
-    def __init__(self, sweep: Sweep, cargo: Cargo) -> None:
+    def __init__(self, sweep: Sweep, packed_job: PackedJob) -> None:
         self.sweep = sweep
-        self.cargo = cargo
-        shipment = cargo.shipment
+        self.packed_job = packed_job
+        self.shipment = shipment = packed_job.shipment
         options = sweep.job.options
         paths = {item: find_path(shipment, item.text) for item in sweep.items}
         self._paths = {item: x if x in shipment.entries else b"" for item, x in paths.items()}
@@ -271,7 +271,7 @@ class PackedSweep:
         self._planner = Planner(options.argv, shipment.scope)
 
     def plan_run(self, item: Item) -> RunPlan:
-        return self._planner.plan(*self.sweep.fill_command(item), self.cargo.shipment.entries)
+        return self._planner.plan(*self.sweep.fill_command(item), self.shipment.entries)
 
     def list_code(self, paths: Collection[bytes]) -> set[bytes]:
         """Those of the paths that may be the command's code, and are no input's own."""
@@ -283,13 +283,13 @@ class PackedSweep:
 
     def describe_start(self) -> SweepStart:
         """Without its listing."""
-        scope = self.cargo.shipment.scope
+        scope = self.shipment.scope
         is_checked = self.sweep.job.options.is_checked
-        unsent = frozenset(self.sweep.variables.named.keys() - self.cargo.variables.keys())
+        unsent = frozenset(self.sweep.variables.named.keys() - self.packed_job.variables.keys())
         return SweepStart(scope, {}, self._planner.list_data(), is_checked, [], unsent)
 
     def _stays_here(self, item: Item) -> bool:
-        is_included = os.path.abspath(os.fsencode(item.text)) in self.cargo.shipment.scan.included
+        is_included = os.path.abspath(os.fsencode(item.text)) in self.shipment.scan.included
         return os.path.lexists(item.text) and not is_included
 
     def get_own(self, item: Item) -> Mapping[bytes, Entry]:
@@ -301,7 +301,7 @@ class PackedSweep:
         return self.division.get_entries(self._paths[item])
 
     def make_baseline(self, item: Item, unsent: Collection[bytes] = ()) -> Baseline:
-        whole = self.cargo.shipment.baseline
+        whole = self.shipment.baseline
         if not (self.division.hides_inputs or unsent):
             return whole
         return whole.narrow(self.get_entries(item).keys() - unsent)
@@ -313,13 +313,13 @@ class PackedSweep:
             self.sweep.job.display.print_status_once(line + remedy)
 
     def buy_array(
-        self, array: RemoteCommand, parcel: Parcel, common: bytes, included: bytes
+        self, array: RemoteCommand, payload: SellerPayload, common: bytes, included: bytes
     ) -> None:
         sweep = self.sweep
         options = sweep.job.options
-        order = order_parcel(
+        order = order_payload(
             sweep.job,
-            parcel,
+            payload,
             options.argv,
             {},
             manifests=(common,),
@@ -331,7 +331,7 @@ class PackedSweep:
             awaits_recovery=options.is_detached,
         )
         count = SWEEP_INPUTS_MAX if sweep.source else len(sweep.pending)
-        array.buy(order, min(parcel.candidate.bid.cores, sweep.cores * count), options)
+        array.buy(order, min(payload.candidate.bid.cores, sweep.cores * count), options)
 
 
 def await_array(array: RemoteCommand) -> None:

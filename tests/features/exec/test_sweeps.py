@@ -15,7 +15,7 @@ import pytest
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.describe.options import Options
 from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import Cargo
+from econode.exec.pack.payload import PackedJob
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent
@@ -271,4 +271,4 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
             )
             packer = Packer(job, placer)
             peers = "agreed", "new", "less"
-            assert [x for x in peers if packer.may_join(Cargo(shipment, []), x)] == expected
+            assert [x for x in peers if packer.may_join(PackedJob(shipment, []), x)] == expected

@@ -10,7 +10,7 @@ from crdt.direct_reputation import HALF_LIFE_MS, Verdict, WorkTally, judge_selle
 from crdt.reputation import PPM
 from devnet.sim.queues import liars
 from devnet.sim.queues import sweeps as simulation
-from econode.exec.place.award import Demand, Offer, compute_score
+from econode.exec.place.award import AssessedBid, Demand, compute_score
 from econode.exec.sweeps.detached import _Detacher
 from econode.formats.commands.messages import Outcome
 from econode.formats.commands.queue_messages import Tally
@@ -37,7 +37,7 @@ def judge(tallies, credits, me=ME, now_ms=0):
 
 def score(verdict, price=1.0, is_checked=False):
     reputation = verdict.masses.score_ppm() / PPM
-    offer = Offer(0.1 * price, reputation=reputation, loss=verdict.loss_ppm / PPM)
+    offer = AssessedBid(0.1 * price, reputation=reputation, loss=verdict.loss_ppm / PPM)
     return compute_score(offer, Demand(is_checked=is_checked))
 
 

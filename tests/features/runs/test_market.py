@@ -7,7 +7,7 @@ import pytest
 from crdt.facts.resources import Amounts
 from devnet.sim.queues.market import Rules, World
 from econode.exec.place import award
-from econode.exec.place.award import Demand, Offer
+from econode.exec.place.award import AssessedBid, Demand
 from econode.formats.commands.messages import WARE, Outcome
 from econode.formats.commands.states import RunState
 from econode.schemas.jobs import JobOrder
@@ -61,12 +61,12 @@ def test_a_bid_waits_longer_for_more_cores_and_behind_the_buyers_own_jobs():
 @pytest.mark.parametrize(
     ("winner", "loser", "reason"),
     [
-        (Offer(0.1, upload_s=20), Offer(0.29, reputation=1), "cheaper"),
-        (Offer(0.29), Offer(0.1, upload_s=9_000), "your files"),
-        (Offer(0.2), Offer(0, wait_s=90_000), "sooner"),
-        (Offer(0.2, cores=16), Offer(0.1, cores=2), "idle cores"),
-        (Offer(0.2, speed=2), Offer(0.1), "faster"),
-        (Offer(0.3), Offer(0.1, loss=0.3), "record"),
+        (AssessedBid(0.1, upload_s=20), AssessedBid(0.29, reputation=1), "cheaper"),
+        (AssessedBid(0.29), AssessedBid(0.1, upload_s=9_000), "your files"),
+        (AssessedBid(0.2), AssessedBid(0, wait_s=90_000), "sooner"),
+        (AssessedBid(0.2, cores=16), AssessedBid(0.1, cores=2), "idle cores"),
+        (AssessedBid(0.2, speed=2), AssessedBid(0.1), "faster"),
+        (AssessedBid(0.3), AssessedBid(0.1, loss=0.3), "record"),
     ],
 )
 def test_the_award_and_its_reason(winner, loser, reason):

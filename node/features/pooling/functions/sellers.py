@@ -64,7 +64,7 @@ def rank_sellers(
         seller = sellers[key]
         record = market.records.get(key) or SellerRecord(key)
         demand = award.Demand(cores=1)
-        offer = award.Offer(
+        offer = award.AssessedBid(
             seller.rate,
             wait_s=demand.core_s * (record.estimate_finish_ppm(now_ms) - PPM) / PPM,
             reputation=record.score_ppm / PPM,

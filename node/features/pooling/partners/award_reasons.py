@@ -3,7 +3,7 @@
 from collections.abc import Sequence
 
 from econode.exec.place import award
-from econode.exec.place.auction import make_offer
+from econode.exec.place.auction import assess_bid
 from econode.schemas.commands import CommandBid, CommandBids
 from econode.text.peer_names import format_peer_name
 from protocols.calls.routing import FIRST_BYTE_US_FLOOR, SellerRecord
@@ -26,11 +26,11 @@ def explain_command(winner: CommandBid, found: CommandBids, notes: Sequence[str]
             return reason
     if any(note.startswith("winning bid of ") for note in notes):
         return _CHECKS
-    rivals = [make_offer(x, None) for x in found.bids if x is not winner and not x.obstacle]
+    rivals = [assess_bid(x, None) for x in found.bids if x is not winner and not x.obstacle]
     if not rivals:
         return "you chose it" if found.on else ONLY_BIDDER
     demand = award.Demand(found.core_s, found.busy_cores)
-    offer = make_offer(winner, None)
+    offer = assess_bid(winner, None)
     rival = min(rivals, key=lambda other: award.compute_score(other, demand))
     if award.compute_score(rival, demand) < award.compute_score(offer, demand):
         return _PASSED_OVER

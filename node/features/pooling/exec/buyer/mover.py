@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from econode.exec import transfer
 from econode.exec.place import award
-from econode.exec.place.auction import make_offer
+from econode.exec.place.auction import assess_bid
 from econode.exec.place.vetting import find_obstacle
 from econode.exec.run.remote_command import encode_purchase
 from econode.formats.commands import messages
@@ -171,8 +171,8 @@ class Mover:
             if current is None or current is bid or not is_free:
                 continue
             # It starts there at once and cannot come back, so any advantage is worth the move.
-            here = make_offer(current, spare.cores)._replace(wait_s=max(current.wait_s, waited_s))
-            scores = [award.compute_score(x, _DEMAND) for x in (make_offer(bid, spare.cores), here)]
+            here = assess_bid(current, spare.cores)._replace(wait_s=max(current.wait_s, waited_s))
+            scores = [award.compute_score(x, _DEMAND) for x in (assess_bid(bid, spare.cores), here)]
             if not bid.wait_s and scores[0] <= scores[1]:
                 return peer
         return None

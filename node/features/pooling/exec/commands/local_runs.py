@@ -12,7 +12,7 @@ from contextlib import ExitStack, closing, suppress
 from econode.environments.choosing import choose
 from econode.exec import transfer
 from econode.exec.pack.includes import list_cache_variables
-from econode.exec.sweeps.coordinator import Attendance, HomePlace, Output
+from econode.exec.sweeps.coordinator import LocalWorker, Output, SweepCoordinator
 from econode.exec.sweeps.resume_log import Item
 from econode.exec.sweeps.sweep import PackedSweep, Sweep
 from econode.folders.delivery import Delivery
@@ -61,11 +61,13 @@ def count_slots(sweep: Sweep) -> int:
     return min(slots, slots_by_memory, len(sweep.items))
 
 
-class LocalRuns(HomePlace):
-    def __init__(self, packed: PackedSweep, attendance: Attendance, cleanup: ExitStack) -> None:
-        super().__init__(packed.cargo.shipment)
+class LocalRuns(LocalWorker):
+    def __init__(
+        self, packed: PackedSweep, coordinator: SweepCoordinator, cleanup: ExitStack
+    ) -> None:
+        super().__init__(packed.shipment)
         self._packed = packed
-        self._attendance = attendance
+        self._coordinator = coordinator
         self._job = packed.sweep.job
         self._options = self._job.options
         self._display = self._job.display
@@ -73,9 +75,11 @@ class LocalRuns(HomePlace):
         self._snapshot: Snapshot | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables() | list_cache_variables(self._shipment)
-        self._own_variables |= packed.cargo.variables
+        self._own_variables |= packed.packed_job.variables
         self._activate_environment()
-        self.slots = self._take_snapshot(count_slots(packed.sweep), bool(packed.cargo.parcels))
+        self.slots = self._take_snapshot(
+            count_slots(packed.sweep), bool(packed.packed_job.payloads)
+        )
         self._idle_copies = queue.SimpleQueue[PrivateCopy]()
         for number in range(self.slots if self._snapshot else 0):
             assert self._snapshot is not None
@@ -102,7 +106,7 @@ class LocalRuns(HomePlace):
 
     def start(self, runs: Sequence[SweepRun]) -> None:
         for run in runs:
-            self._attendance.carry_out(self, run, self._run)
+            self._coordinator.carry_out(self, run, self._run)
 
     def stop(self) -> None:
         with self._display.lock:
@@ -156,17 +160,17 @@ class LocalRuns(HomePlace):
         own = self._packed.get_own(item).values()
         launcher = copy.prepare(self._packed.get_entries(item), own)
         outcome = self._execute(item, output, launcher)
-        if self._attendance.is_over.is_set():
+        if self._coordinator.is_over.is_set():
             return outcome
         changes = copy.collect()  # also after a limit, so that the next run finds a clean copy
         if outcome.exit_code is None:
             return outcome
         run = Run(self._job.short_id, "", True, self._packed.make_baseline(item), str(item.number))
         delivery = Delivery(self._shipment.project, run)
-        with self._attendance.stop_if_undelivered(item):
+        with self._coordinator.stop_if_undelivered(item):
             delivery.deliver(changes, copy.download)
             delivery.close()
-        return self._attendance.conclude(item, delivery.report, outcome)
+        return self._coordinator.conclude(item, delivery.report, outcome)
 
     def _execute(self, item: Item, output: Output, launcher: Sequence[str] = ()) -> Outcome:
         argv, variables = self._packed.sweep.fill_command(item)
@@ -174,7 +178,7 @@ class LocalRuns(HomePlace):
         if launcher and (programs := self._shipment.find_git_programs()):
             variables["PATH"] = f"{programs}:{variables.get('PATH', os.defpath)}"
         with self._display.lock:
-            if self._attendance.is_over.is_set():
+            if self._coordinator.is_over.is_set():
                 return Outcome(128 + signal.SIGINT)
             process = subprocess.Popen(
                 [*launcher, *argv],

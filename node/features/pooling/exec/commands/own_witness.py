@@ -64,13 +64,15 @@ class OwnWitness:
         self._task = task
         self._container: Container | None = None
         self._prefixes = self._list_prefixes()
-        self._system = next(filter(None, (x.candidate.system for x in task.cargo.parcels)), None)
+        self._system = next(
+            filter(None, (x.candidate.system for x in task.packed_job.payloads)), None
+        )
         if obstacle := self._find_lack() or _find_obstacle():
             raise Problem("unchecked", "this machine cannot check it: " + obstacle)
 
     def _list_prefixes(self) -> list[str]:
         """The folders of the command's environment and its Python, except the system's."""
-        scope = self._task.cargo.shipment.scope
+        scope = self._task.shipment.scope
         program, *arguments = self._task.argv
         folder, root = map(os.fsdecode, (scope.working_folder, scope.root))
         variables = os.environ | self._options.variables
@@ -130,7 +132,7 @@ class OwnWitness:
         return Result(outcome, output, changes, download, fetch, release)
 
     def _make_spec(self, folder: Path, project: Path) -> Spec:
-        shipment = self._task.cargo.shipment
+        shipment = self._task.shipment
         options = self._options
         mounts = [Mount(Path(prefix), prefix) for prefix in self._prefixes]
         for path, target in includes.list_mounts(shipment):
@@ -154,7 +156,7 @@ class OwnWitness:
             mounts += [Mount(Path(top), y) for top, y in pairs if not is_within(y, *taken)]
         variables["PATH"] = ":".join([*(f"{x}/bin" for x in self._prefixes[:1]), variables["PATH"]])
         zone, _ = includes.read_time_zone(options.variables.get("TZ", os.environ.get("TZ")))
-        variables |= includes.list_cache_variables(shipment) | dict(self._task.cargo.variables)
+        variables |= includes.list_cache_variables(shipment) | dict(self._task.packed_job.variables)
         variables |= self._task.variables
         limits = replace(Limits(), files_max=_OPEN_FILES_MAX, file_bytes_max=_FILE_BYTES_MAX)
         return Spec(

@@ -7,7 +7,7 @@ if TYPE_CHECKING:
     from econode.exec.checks.vote import Witness
     from econode.exec.checks.witnesses import Task
     from econode.exec.job import OpenJob
-    from econode.exec.sweeps.coordinator import Attendance, HomePlace
+    from econode.exec.sweeps.coordinator import LocalWorker, SweepCoordinator
     from econode.exec.sweeps.sweep import PackedSweep, Sweep
 
 
@@ -17,12 +17,12 @@ class ThisMachine:
 
         return count_slots(sweep)
 
-    def open_place(
-        self, packed: PackedSweep, attendance: Attendance, cleanup: ExitStack
-    ) -> HomePlace:
+    def open_worker(
+        self, packed: PackedSweep, coordinator: SweepCoordinator, cleanup: ExitStack
+    ) -> LocalWorker:
         from node.features.pooling.exec.commands.local_runs import LocalRuns
 
-        return LocalRuns(packed, attendance, cleanup)
+        return LocalRuns(packed, coordinator, cleanup)
 
     def make_witness(self, job: OpenJob, task: Task) -> Witness:
         from node.features.pooling.exec.commands.own_witness import OwnWitness
