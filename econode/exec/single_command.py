@@ -20,10 +20,9 @@ from econode.exec.place.auction import Ranking, Ties
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.placer import Placer
 from econode.exec.place.ties import read_ties
-from econode.exec.run.announcement import announce_award
 from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.foreground import attend
-from econode.exec.run.purchase import Purchase, buy, upload
+from econode.exec.run.purchase import Purchase, announce_award, buy, upload
 from econode.exec.run.standard_input import forward_input
 from econode.formats.commands.queue_messages import Withdraw, Withdrawn
 from econode.problem import Problem

@@ -13,7 +13,6 @@ from econode.exec.display import make_reading_meter
 from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.pack import dependencies
-from econode.exec.pack.early_upload import EarlyUpload
 from econode.exec.pack.environment import Environment, SystemFiles, combine, pack_packages
 from econode.exec.pack.notices import JOBS_NAMED, Notices, require_predecessors_files
 from econode.exec.pack.payload import PackedJob, SellerPayload
@@ -23,6 +22,7 @@ from econode.exec.place.placer import Placer
 from econode.exec.place.staying_packages import vet_sellers_system
 from econode.exec.place.ties import note_size
 from econode.exec.place.vetting import require_room
+from econode.exec.run.upload import EarlyUpload
 from econode.folders.baseline import GitView, list_unfetched, note_abandoned
 from econode.folders.consent import note_sellers, read_sellers
 from econode.folders.history import History

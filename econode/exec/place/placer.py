@@ -13,7 +13,6 @@ from econode.exec.job import OpenJob
 from econode.exec.link import Seller, SellerFailed
 from econode.exec.place.candidates import Candidate, make_advice
 from econode.exec.place.refusals import explain_lack, explain_no_seller
-from econode.exec.place.requirements import find_requirements
 from econode.exec.place.system_choice import SystemChooser
 from econode.exec.place.vetting import (
     Objection,
@@ -22,16 +21,22 @@ from econode.exec.place.vetting import (
     vet_room,
     vet_seller,
 )
-from econode.folders.scope import ExtraKind
+from econode.folders.held import HeldResults
+from econode.folders.scope import ExtraKind, is_within
+from econode.formats.commands.manifest import list_parents
 from econode.formats.commands.messages import Probe, RefusalCause
 from econode.machine.platforms import read_glibc
 from econode.problem import Problem
+from econode.project.filtering import is_environment
 from econode.schemas.commands import CommandBid
 from econode.text.peer_names import format_peer_name
 from econode.text.wording import join
 
 if TYPE_CHECKING:
     from econode.exec.describe.image_source import JobImage
+
+_ELF_MACHINES = {b">\0": "x86_64", b"\xb7\0": "aarch64", b"(\0": "arm", b"\x03\0": "i386"}
+_MACH_O_MAGIC = (b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 
 class Placer:
@@ -72,7 +77,7 @@ class Placer:
         """Raises Problem if it can be known that the command would not run there."""
         seller = Seller(self._job.link, bid.peer, format_peer_name(bid.peer, bid.name))
         _raise(seller, vet_seller(self._options, bid))
-        needed, machine = find_requirements(self._job, program)
+        needed, machine = _find_requirements(self._job, program)
         # The environment is chosen for the platform that a first probe reveals.
         probe = Probe(b"", self._consent.working_folder, machine, b"")
         terms = self._job.probes.ask(seller, probe)
@@ -201,3 +206,40 @@ def _retarget(candidate: Candidate) -> Candidate:
         glibc = min(target.glibc, read_glibc() if any(read_glibc()) else target.glibc)
         target = target._replace(stated_glibc=glibc, has_own_system=True)
     return replace(candidate, target=target)
+
+
+def _find_requirements(job: OpenJob, program: str) -> tuple[str, str]:
+    """The program that the seller must have, and the architecture; each may be empty."""
+    if "/" not in program or not _may_travel(job, program):
+        return program, ""
+    if _is_held(job, program):  # an earlier run has built it there
+        return "", ""
+    if not os.path.isfile(program):
+        return "" if job.options.after else program, ""  # the job before it may build it
+    with open(program, "rb") as file:
+        head = file.read(256)
+    if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):
+        uses_env = words[0].endswith("/env") and len(words) == 2
+        return words[1] if uses_env else words[0], ""
+    if head.startswith(b"\x7fELF"):
+        return "", _ELF_MACHINES.get(head[18:20], "another processor")
+    return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
+
+
+def _may_travel(job: OpenJob, program: str) -> bool:
+    """Whether a program is a file of the project, or an included one."""
+    location = os.path.abspath(os.fsencode(program))
+    scope = job.consent.make_scope(job.consent.proposed)
+    tops = scope.root, *scope.list_outside_includes()
+    folders = [x for x in list_parents(location) if is_within(os.path.dirname(x), *tops)]
+    is_sent = is_within(location, *tops) and not any(map(is_environment, folders))
+    return is_sent and not os.path.isdir(location)
+
+
+def _is_held(job: OpenJob, program: str) -> bool:
+    for root in job.consent.list_roots():
+        path = os.fsencode(os.path.relpath(program, root))
+        results = HeldResults(job.open_project(os.fsencode(root)))
+        if any(held.counts and results.is_own(held) for held in results.list_at(path)):
+            return True
+    return False

@@ -14,7 +14,7 @@ import pytest
 import trio
 
 from econode.exec import transfer
-from econode.exec.pack import early_upload
+from econode.exec.run import upload
 from econode.folders import chunking, project
 from econode.folders.chunking import cut_bytes
 from econode.folders.scope import Scope
@@ -68,7 +68,7 @@ class Partner:
             yield trio.run(self.server.handle, BUYER, request)
 
     def scan(self):
-        early = early_upload.EarlyUpload(self, self.root, list)
+        early = upload.EarlyUpload(self, self.root, list)
         scope = Scope(self.root, self.root)
         shipment = pack(self.trip.open_project(self.root), scope, self.peer, recipient=early)
         early.end_scan()
@@ -96,9 +96,9 @@ class Partner:
 
 @pytest.fixture(autouse=True)
 def _small_batches(monkeypatch):
-    for module in (early_upload, chunking):
+    for module in (upload, chunking):
         monkeypatch.setattr(module, "BATCH_BYTES", BATCH)
-    monkeypatch.setattr(early_upload, "_WAITING_BATCHES_MAX", inf)
+    monkeypatch.setattr(upload, "_WAITING_BATCHES_MAX", inf)
     monkeypatch.setattr(uploads, "_EARLY_BYTES_MIN", BATCH)
 
 
@@ -155,14 +155,14 @@ def test_an_interrupted_upload_goes_on_where_it_was(tmp_path, requests):
 
 
 def run_at_first_chunk(monkeypatch, change):
-    add_chunk, changes = early_upload.EarlyUpload.add_chunk, [change]
+    add_chunk, changes = upload.EarlyUpload.add_chunk, [change]
 
     def change_and_add(*arguments):
         if changes:
             changes.pop()()
         return add_chunk(*arguments)
 
-    monkeypatch.setattr(early_upload.EarlyUpload, "add_chunk", change_and_add)
+    monkeypatch.setattr(upload.EarlyUpload, "add_chunk", change_and_add)
 
 
 @pytest.mark.parametrize("is_mapped", [False, True])
@@ -195,7 +195,7 @@ def test_whatever_came_before_a_command_finds_the_files_of_home(tmp_path, monkey
             size = dice.choice([0, 10, 30_000, 300_000])
             make = dice.choice([f"head -c {size} /dev/urandom >"] * 3 + ["ln -s e ", "mkdir "])
             shell(partner.home, f"rm -rf {name}; mkdir -p $(dirname {path}) e; {make}{path}")
-        monkeypatch.setattr(early_upload, "_WAITING_BATCHES_MAX", dice.choice([0, 1, inf]))
+        monkeypatch.setattr(upload, "_WAITING_BATCHES_MAX", dice.choice([0, 1, inf]))
         partner.requests_left = dice.randrange(12)
         with suppress(Problem):
             partner.upload(partner.scan())

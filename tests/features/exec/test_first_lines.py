@@ -12,7 +12,7 @@ from econode.environments.program_packages import suggest_option
 from econode.exec.describe.options import Options
 from econode.exec.place import toolchains
 from econode.exec.place.refusals import explain_lack
-from econode.exec.run.announcement import _describe_terms
+from econode.exec.run.purchase import _describe_terms
 from econode.folders.consent import Consent
 from econode.schemas.commands import CommandBid
 from tests.features.exec.installed_projects import write_files
