@@ -1,92 +1,31 @@
-"""Opens the job of an `econode exec`, and sends its first requests to sellers.
+"""Opens the job of an `econode exec` at the user's node, and reports its status there."""
 
-This module imports quickly, so that the responses travel while the rest of the command loads.
-"""
-
-import os
 import secrets
-from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
-from typing import TYPE_CHECKING, Any
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from typing import Any
 
-from econode.exec import routes as job_routes
-from econode.exec.describe.options import Options
-from econode.exec.display import shorten
-from econode.exec.link import Link
-from econode.exec.place.auction import Auction, Ranking, Ties
-from econode.exec.place.probes import Probes
-from econode.folders.consent import Consent
-from econode.folders.history import History, locate_history
+from econode.exec import routes
+from econode.exec.link import Link, get_token
 from econode.problem import Problem
-from econode.schemas.commands import CommandBid
-from econode.schemas.jobs import (
-    NAME_CHARS_MAX,
-    NOTES_MAX,
-    REASON_CHARS_MAX,
-    JobOrder,
-    JobReport,
-    JobShown,
-)
-from econode.text.json_text import make_printable, name_command
-from econode.text.wording import flag
-
-if TYPE_CHECKING:
-    from econode.folders.project import Project
+from econode.schemas.jobs import NOTES_MAX, REASON_CHARS_MAX, JobOrder, JobReport, JobShown
+from econode.text.json_text import make_printable
 
 _DECLINED = ("not-confirmed", "unsent-variable")
 
 
-def get_token(job: JobShown) -> str:
-    """The id of the token that began a job, as a project's history spells it."""
-    return "" if job.token_id is None else str(job.token_id)
+class JobStatus:
+    """Opens a job of `total` commands, and turns the link to it. Methods raise Problem."""
 
-
-class OpenJob:
-    """A job of `total` commands at the user's node. Methods raise Problem.
-
-    All stages share its one open `Project` for each root.
-    """
-
-    def __init__(self, options: Options, link: Link, consent: Consent, total: int | None) -> None:
-        self.options = options
-        self.link = link
-        self.display = link.display
+    def __init__(self, link: Link, name: str, total: int | None, budget: int | None) -> None:
+        self._link = link
         self._notes: tuple[str, ...] = ()
         self._total: int | None = None
-        self._projects: dict[bytes, Project] = {}
-        typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
-        name = name_command(typed_argv, NAME_CHARS_MAX)
-        self.auction = Auction(options, link, name)
-        self.probes = Probes(link, options.on)
         self._attempt = secrets.token_hex(16)
-        order = JobOrder(self._attempt, name, "exec", total=total, budget=options.budget)
-        job = link.call(job_routes.OPEN, order)
+        order = JobOrder(self._attempt, name, "exec", total=total, budget=budget)
+        job = link.call(routes.OPEN, order)
         link.turn_to(job.id)
-        self.short_id = shorten(job.id)
-        self.consent = consent.for_token(get_token(job))
-
-    def close(self) -> None:
-        for project in self._projects.values():
-            project.close()
-
-    def open_project(self, root: bytes) -> "Project":
-        from econode.folders.project import Project  # slow to import
-
-        if root not in self._projects:
-            folder = os.fsdecode(root)
-            sent_names = self.options.owners_variables
-            self._projects[root] = Project(folder, sent_names, self.consent.token)
-        return self._projects[root]
-
-    def rank_bids(self, ties: Ties) -> Ranking:
-        """The bids for the job's first choice of sellers, which may take a question."""
-        return self.auction.rank_or_ask(ties, is_owner=not self.consent.token)
-
-    def probe_early(self) -> None:
-        for root in self.consent.list_roots():
-            if locate_history(root).exists():
-                with closing(History(root, self.consent.token)) as history:
-                    self.probes.repeat_last(history)
+        self.token = get_token(job)
 
     @contextmanager
     def fail_on_error(self) -> Iterator[None]:
@@ -96,7 +35,7 @@ class OpenJob:
             is_declined = isinstance(error, Problem) and error.type in _DECLINED
             with suppress(Problem):  # the first error is the one to report
                 if is_declined or isinstance(error, KeyboardInterrupt):
-                    self.link.call(job_routes.CANCEL, prefix=self.link.job)
+                    self._link.call(routes.CANCEL, prefix=self._link.job)
                 else:
                     self.report(str(error), failed=1, closed=True)
             raise
@@ -109,7 +48,7 @@ class OpenJob:
             notes=self._notes,
             **counts,
         )
-        return self.link.call(job_routes.REPORT, report)
+        return self._link.call(routes.REPORT, report)
 
     def report_abandoned(self, reason: str) -> None:
         """Tell the node why a bought command is given up. Without a reason, it counts as cancelled.
@@ -117,7 +56,7 @@ class OpenJob:
         So this must precede the cancellation, which makes the node record the job's end.
         """
         with suppress(Problem):  # the first error is the one to report
-            if self.link.call(job_routes.SHOW, prefix=self.link.job).state == "running":
+            if self._link.call(routes.SHOW, prefix=self._link.job).state == "running":
                 self.report(reason, failed=1, closed=True)
 
     def note_total(self, total: int) -> None:
@@ -129,8 +68,7 @@ class OpenJob:
         """Have `econode job show` list a line, from the next report on."""
         self._notes = (*self._notes[: NOTES_MAX - 1], make_printable(line)[:REASON_CHARS_MAX])
 
-    def note_award(self, ranking: Ranking, winner: CommandBid) -> None:
-        """Have `econode job show` list the bids."""
-        lines = ranking.describe_bids(winner)[:NOTES_MAX]
-        self._notes = tuple(make_printable(line)[:REASON_CHARS_MAX] for line in lines)
+    def replace_notes(self, lines: Sequence[str]) -> None:
+        """Have `econode job show` list these lines at once."""
+        self._notes = tuple(make_printable(line)[:REASON_CHARS_MAX] for line in lines[:NOTES_MAX])
         self.report()

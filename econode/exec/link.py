@@ -17,7 +17,7 @@ from econode.client.decoding import convert_error, decode_json, fill_path
 from econode.client.transport import finish
 from econode.errors import Error
 from econode.exec import routes
-from econode.exec.display import Display
+from econode.exec.display import Display, shorten
 from econode.exec.routes import TRUSTED
 from econode.formats.commands import messages
 from econode.formats.direct_packs import SUBPROTOCOL
@@ -47,6 +47,11 @@ def explain() -> Iterator[None]:
         raise convert_error(error) from error
 
 
+def get_token(job: JobShown) -> str:
+    """The id of the token that began a job, as a project's history spells it."""
+    return "" if job.token_id is None else str(job.token_id)
+
+
 class SellerFailed(Problem):
     """A seller has refused or failed, for this `reason`. A refusal may have a `RefusalCause`."""
 
@@ -73,6 +78,11 @@ class Link:
         self._lock = threading.Lock()
         self._names: dict[str, str] = {}
         self.runs = PackRequests()
+
+    @property
+    def short_id(self) -> str:
+        """The short form of the job's id."""
+        return shorten(self.job)
 
     def call(self, route: routes.Endpoint[_T], body: Any = None, **params: Any) -> _T:
         """Make an API request that is harmless to repeat."""

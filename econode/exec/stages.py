@@ -1,4 +1,7 @@
-"""Leads a command through its stages. It imports late what the first requests do not need."""
+"""Opens a job, and hands it to its leader: a single command, a checked one, or a sweep.
+
+This module imports quickly, so that bids and probes travel while the rest of the command loads.
+"""
 
 from collections.abc import Iterator
 from contextlib import ExitStack, closing, contextmanager
@@ -6,14 +9,18 @@ from typing import TYPE_CHECKING
 
 from econode.exec.describe.completion import complete_options
 from econode.exec.describe.options import Options
-from econode.exec.job import OpenJob
+from econode.exec.job import JobStatus
 from econode.exec.link import Link
+from econode.exec.place.auction import Auction
+from econode.exec.place.probes import Probes
 from econode.folders.consent import Consent
+from econode.schemas.jobs import NAME_CHARS_MAX
+from econode.text.json_text import name_command
+from econode.text.wording import flag
 
 if TYPE_CHECKING:
-    from econode.exec.own_machine import OwnMachine
-    from econode.exec.pack.packer import Packer
-    from econode.exec.place.placer import Placer
+    from econode.exec.preparation import JobPreparer
+    from econode.exec.sweeps.attended import OwnMachine
 
 
 def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | None" = None) -> int:
@@ -24,31 +31,46 @@ def execute(options: Options, link: Link, consent: Consent, own: "OwnMachine | N
     options = complete_options(options, consent, link.display)
     if options.each is not None:
         return _execute_sweep(options, link, consent, own)
-    with closing(OpenJob(options, link, consent, 1)) as job:
-        if options.forgets:
-            with job.fail_on_error():
-                return _forget(job)
-        if options.is_checked:
-            from econode.exec.checks.checked_command import run_checked
+    auction, status, consent = _open_job(options, link, consent, 1)
+    if options.forgets:
+        with status.fail_on_error():
+            return _forget(options, link, consent, status, auction)
+    probes = Probes(link, options.on)
+    if options.is_checked:
+        from econode.exec.checks.checked_command import run_checked
 
-            with _open_stages(job) as (placer, packer):
-                return run_checked(job, placer, packer, own)
-        with job.fail_on_error():
-            job.probe_early()
-            from econode.exec.single_command import run_single
-        with _open_stages(job) as (placer, packer):
-            return run_single(job, placer, packer)
+        make_own_witness = own.make_witness if own else None
+        with _open_preparer(options, link, consent, status, auction, probes) as preparer:
+            return run_checked(options, link, consent, status, preparer, make_own_witness)
+    with status.fail_on_error():
+        probes.repeat_last(consent)
+        from econode.exec.single_command import SingleCommand
+    with _open_preparer(options, link, consent, status, auction, probes) as preparer:
+        return SingleCommand(options, link, consent, status, preparer).run()
 
 
-def _forget(job: OpenJob) -> int:
+def _open_job(
+    options: Options, link: Link, consent: Consent, total: int | None
+) -> tuple[Auction, JobStatus, Consent]:
+    """Ask for bids, and open the job meanwhile. The new consent is that of the job's token."""
+    typed_argv = options.typed_argv or options.argv or [str(flag("--forget"))]
+    name = name_command(typed_argv, NAME_CHARS_MAX)
+    auction = Auction(options, link, name)
+    status = JobStatus(link, name, total, options.budget)
+    return auction, status, consent.for_token(status.token)
+
+
+def _forget(
+    options: Options, link: Link, consent: Consent, status: JobStatus, auction: Auction
+) -> int:
     from econode.exec.describe.variables import forget_answers
     from econode.exec.earlier_jobs.erasure import forget_project
 
-    known = job.consent.list_sellers()
+    known = consent.list_sellers()
     try:
-        return forget_project(job)
+        return forget_project(options, link, consent.list_roots(), status, auction)
     finally:
-        forget_answers(job.consent.project, known - job.consent.list_sellers())
+        forget_answers(consent.project, known - consent.list_sellers())
 
 
 def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMachine | None") -> int:
@@ -60,26 +82,34 @@ def _execute_sweep(options: Options, link: Link, consent: Consent, own: "OwnMach
     is_later = bool(options.after) and isinstance(options.each, str) and options.each != "-"
     given = None if is_later else read_checked(options, consent, link.display)
     total = None if given is None else len(given)
-    with closing(OpenJob(options, link, consent, total)) as job, _open_stages(job) as stages:
-        with job.fail_on_error():
-            image = stages[0].image
-            sweep = Sweep(job, given, image.read_entry_point() if image else ())
+    auction, status, consent = _open_job(options, link, consent, total)
+    probes = Probes(link, options.on)
+    with _open_preparer(options, link, consent, status, auction, probes) as preparer:
+        with status.fail_on_error():
+            image = preparer.placer.image
+            entry_point = image.read_entry_point() if image else ()
+            sweep = Sweep(options, link, consent, status, preparer.open_project, given, entry_point)
         with closing(sweep):
             if options.is_detached:
-                with job.fail_on_error():
-                    return detached.detach_sweep(sweep, *stages)
-            exit_code = attended.attend_sweep(sweep, *stages, own)
+                with status.fail_on_error():
+                    return detached.detach_sweep(sweep, preparer)
+            exit_code = attended.attend_sweep(sweep, preparer, own)
     link.display.note_state(exit_code)
     return exit_code
 
 
 @contextmanager
-def _open_stages(job: OpenJob) -> Iterator[tuple["Placer", "Packer"]]:
-    with ExitStack() as opened:
-        with job.fail_on_error():
-            from econode.exec.pack.packer import Packer
-            from econode.exec.place.placer import Placer
+def _open_preparer(
+    options: Options,
+    link: Link,
+    consent: Consent,
+    status: JobStatus,
+    auction: Auction,
+    probes: Probes,
+) -> Iterator["JobPreparer"]:
+    with ExitStack() as cleanup:
+        with status.fail_on_error():
+            from econode.exec.preparation import JobPreparer
 
-            placer = opened.enter_context(closing(Placer(job)))
-            packer = opened.enter_context(closing(Packer(job, placer)))
-        yield placer, packer
+            preparer = JobPreparer(options, link, consent, auction, probes, cleanup)
+        yield preparer

@@ -5,15 +5,14 @@ import json
 import subprocess
 import sys
 from pathlib import Path
-from types import SimpleNamespace
 
 import pytest
 
 from econode.environments.description import decode_description
 from econode.errors import Error
 from econode.exec.describe.options import Options
+from econode.exec.describe.packages import Packages
 from econode.exec.display import Display
-from econode.exec.place.placer import Placer
 from econode.folders.consent import Consent
 from econode.machine.package_index import MACHINE
 from econode.pool.capture import modules
@@ -139,11 +138,10 @@ def test_a_probe_describes_an_outside_package_only_after_the_users_yes(buyer, tm
     (buyer.folder / "econode.toml").write_text('include = ["../library"]')
     consent = Consent(bytes(buyer.folder))
     options = Options(argv=["python"], variables=buyer.variables)
-    placer = Placer(SimpleNamespace(options=options, consent=consent, display=Display(print)))
-    bob = SimpleNamespace(peer="bob", target=Target())
-    assert b"outer.pth" not in placer.capture_widest(bob).description
+    packages = Packages(options, Display(print))
+    assert b"outer.pth" not in packages.capture_widest(consent, "bob", Target()).description
     consent.record(["bob"], consent.proposed, is_agreed=True)
-    assert b"outer.pth" in placer.capture_widest(bob).description
+    assert b"outer.pth" in packages.capture_widest(consent, "bob", Target()).description
 
 
 def test_a_plain_script_takes_none_of_the_systems_packages(buyer, tmp_path):

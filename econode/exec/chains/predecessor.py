@@ -2,6 +2,7 @@
 
 import os
 import time
+from collections.abc import Callable
 from contextlib import suppress
 
 from econode.exec import routes
@@ -9,9 +10,10 @@ from econode.exec.chains.chain import Chain
 from econode.exec.deliver.earlier_command import find_root
 from econode.exec.deliver.job_end import await_end
 from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.display import shorten
 from econode.exec.earlier_jobs.retrieval import fetch_whole
-from econode.exec.job import OpenJob
+from econode.exec.job import JobStatus
 from econode.exec.link import Link
 from econode.folders.accepting import Acceptance
 from econode.folders.baseline import is_attended, load_baseline
@@ -26,15 +28,16 @@ _DELIVERY_POLL_SECONDS = 0.1
 _AFTER = flag("--after")
 
 
-def resolve_after(job: OpenJob) -> Chain | None:
+def resolve_after(
+    options: Options, link: Link, status: JobStatus, open_project: Callable[[bytes], Project]
+) -> Chain | None:
     """The chain for which a detached job must wait. Raises Problem or OSError.
 
     A command in the foreground waits here instead, and fetches the jobs that it follows.
     """
-    if not job.options.after:
+    if not options.after:
         return None
-    link = job.link
-    earlier = [link.call(routes.SHOW, prefix=prefix) for prefix in job.options.after]
+    earlier = [link.call(routes.SHOW, prefix=prefix) for prefix in options.after]
     for each in earlier:
         if each.kind != "exec" or each.foreign or each.id == link.job:
             detail = f"expected an `exec` that you have begun, got job {shorten(each.id)}"
@@ -43,38 +46,38 @@ def resolve_after(job: OpenJob) -> Chain | None:
     if other_roots:
         detail = f"expected jobs of one project, got those of {root} and of {other_roots[0]}"
         raise Problem("invalid-request", detail, where=_AFTER)
-    project = job.open_project(os.fsencode(root))
-    note_followed(project.history, job.short_id, (shorten(each.id) for each in earlier))
+    project = open_project(os.fsencode(root))
+    note_followed(project.history, link.short_id, (shorten(each.id) for each in earlier))
     for each in earlier:
-        if not job.options.is_detached:
-            _take_results(job, project, _await_success(job, each))
+        if not options.is_detached:
+            _take_results(options, link, project, _await_success(options, link, status, each))
         elif each.state == "done" and not each.detached:
-            _take_results(job, project, each)
-    if not job.options.is_detached:
+            _take_results(options, link, project, each)
+    if not options.is_detached:
         return None
     chain = Chain(link, project, [shorten(each.id) for each in earlier])
     return chain if chain.predecessors else None
 
 
-def _await_success(job: OpenJob, earlier: JobShown) -> JobShown:
+def _await_success(options: Options, link: Link, status: JobStatus, earlier: JobShown) -> JobShown:
     waits = f"it waits for job {shorten(earlier.id)}"
     while earlier.state == "running":
-        job.display.print_status_once(f"{waits}: {earlier.name}")
-        if job.options.interface is Interface.MCP:  # an agent needs the id, to follow or cancel it
-            job.display.announce_attended(job.link.job)
+        link.display.print_status_once(f"{waits}: {earlier.name}")
+        if options.interface is Interface.MCP:  # an agent needs the id, to follow or cancel it
+            link.display.announce_attended(link.job)
         state = ""
         with suppress(Problem):  # the node restarts; a job that is silent would count as stopped
-            state = job.report(waits=waits).state
+            state = status.report(waits=waits).state
         if state == "cancelled":
             raise Problem("job-cancelled", "the job was cancelled")
-        earlier = await_end(job.link, earlier, timeout_s=_POLL_SECONDS)
+        earlier = await_end(link, earlier, timeout_s=_POLL_SECONDS)
     if earlier.state != "done":
         detail = f"job {shorten(earlier.id)} has not succeeded: {earlier.reason or earlier.state}"
         raise Problem("invalid-request", detail, where=_AFTER, remedy="run it again first")
     return earlier
 
 
-def _take_results(job: OpenJob, project: Project, earlier: JobShown) -> None:
+def _take_results(options: Options, link: Link, project: Project, earlier: JobShown) -> None:
     """The node calls a job done before its files have arrived."""
     history, short_id = project.history, shorten(earlier.id)
 
@@ -84,8 +87,8 @@ def _take_results(job: OpenJob, project: Project, earlier: JobShown) -> None:
     while is_attended(history, short_id) and is_undelivered():
         time.sleep(_DELIVERY_POLL_SECONDS)
     if earlier.detached or is_undelivered():
-        fetch_earlier(job.link, earlier.id)
-    if Acceptance(project, short_id).list_held() and job.options.each is not None:
+        fetch_earlier(link, earlier.id)
+    if Acceptance(project, short_id).list_held() and options.each is not None:
         detail = f"job {short_id} has held files, which the inputs would lack"
         remedy = f"econode job fetch {short_id} --accept"
         raise Problem("invalid-request", detail, where=_AFTER, remedy=remedy)

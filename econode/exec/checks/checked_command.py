@@ -5,22 +5,21 @@ import stat
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
 
 from econode.exec.checks.conclusion import Checks, describe, make_summary, open_scratch
-from econode.exec.checks.recruiter import Recruiter
+from econode.exec.checks.recruiter import MakeWitness, Recruiter
 from econode.exec.checks.vote import Finding, Verdict, Witness
 from econode.exec.checks.witnesses import Runner, SellerWitness, SharedInput, Task
 from econode.exec.deliver.reporter import make_reporter
+from econode.exec.describe.options import Options
 from econode.exec.display import Display, describe_cost
-from econode.exec.job import OpenJob
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import PackedJob
-from econode.exec.place.auction import Ranking
+from econode.exec.job import JobStatus
+from econode.exec.link import Link
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.candidates import announce_limits
-from econode.exec.place.placer import Placer
-from econode.exec.place.ties import read_ties
+from econode.exec.preparation import JobPreparer
 from econode.folders.baseline import Baseline
+from econode.folders.consent import Consent
 from econode.folders.held import HeldResults, get_job
 from econode.folders.placing import Report
 from econode.folders.shipment import Shipment
@@ -30,49 +29,56 @@ from econode.project.filtering import RESULTS_FOLDER
 from econode.text.quantities import format_count
 from econode.text.wording import Message, Text, flag
 
-if TYPE_CHECKING:
-    from econode.exec.own_machine import OwnMachine
-
 
 @contextmanager
-def _tell_of_interrupt(job: OpenJob) -> Iterator[None]:
+def _tell_of_interrupt(link: Link) -> Iterator[None]:
     try:
         yield
     except KeyboardInterrupt:
-        job.display.print_status(f"job {job.short_id} is cancelled, and its results are dropped")
+        link.display.print_status(f"job {link.short_id} is cancelled, and its results are dropped")
         raise
 
 
-def run_checked(job: OpenJob, placer: Placer, packer: Packer, own: "OwnMachine | None") -> int:
+def run_checked(
+    options: Options,
+    link: Link,
+    consent: Consent,
+    status: JobStatus,
+    preparer: JobPreparer,
+    make_own_witness: MakeWitness | None,
+) -> int:
     """Returns the exit code. Raises Problem or OSError."""
-    with _tell_of_interrupt(job), job.fail_on_error(), open_scratch() as folder:
-        if job.options.after:
+    with _tell_of_interrupt(link), status.fail_on_error(), open_scratch() as folder:
+        if options.after:
             from econode.exec.chains.predecessor import resolve_after  # slow to import
 
-            resolve_after(job)
-        ranking = job.rank_bids(read_ties(job))
-        winner = placer.choose(ranking.bids)
-        recruiter = Recruiter(job, placer, packer, winner.program, own)
+            resolve_after(options, link, status, preparer.open_project)
+        ranking = preparer.rank_bids()
+        winner = preparer.placer.choose(ranking.bids)
+        recruiter = Recruiter(options, link, consent, preparer, winner.program, make_own_witness)
         rival = recruiter.choose([winner.peer])
-        packed_job = packer.pack([winner, rival] if rival else [winner])
+        packed_job = preparer.pack([winner, rival] if rival else [winner])
         refuse_held_results(packed_job.shipment, counts_missing=True)
-        task = _make_task(job, packed_job, folder)
+        task = _make_task(options, link.short_id, packed_job, folder)
         first = recruiter.make_witness(task, packed_job.payloads[0], shows_errors=True)
         second = recruiter.recruit(task, [first])
         if isinstance(second, Message):
-            raise refuse_unchecked(job.display, second)
-        _announce(job, task, ranking, first, second)
-        checks = Checks(job, recruiter)
+            raise refuse_unchecked(link.display, second)
+        _announce(options, link, task, first, second)
+        status.replace_notes(ranking.describe_bids(winner.bid))
+        link.display.announce_attended(link.job)
+        checks = Checks(options, link, consent.token, recruiter)
         pair = [first, second]
-        runner = Runner(job.link)
+        runner = Runner(link)
         results = dict(zip(pair, runner.run_all(pair), strict=True))
         with checks.decide(task, runner, results) as verdict:
             if verdict.winner is not None:  # it also counts if the delivery fails
-                job.display.note_state(verdict.results[verdict.winner].outcome.exit_code)
+                link.display.note_state(verdict.results[verdict.winner].outcome.exit_code)
             report = _deliver(checks, task, verdict)  # first, since `| head` ends this process
             if verdict.winner is not None:
-                _print_output(job, verdict, shows_errors=verdict.winner is not first)
-    return _finish(job, packer, checks, task, verdict, report)
+                _print_output(link.display, verdict, shows_errors=verdict.winner is not first)
+    payloads = preparer.list_payloads([witness.peer for witness in verdict.results])
+    return _finish(options, link, consent, status, payloads, checks, task, verdict, report)
 
 
 def refuse_held_results(shipment: Shipment, counts_missing: bool) -> None:
@@ -101,39 +107,37 @@ def refuse_unchecked(display: Display, obstacle: Text) -> Problem:
     )
 
 
-def _make_task(job: OpenJob, packed_job: PackedJob, folder: Path) -> Task:
+def _make_task(options: Options, job: str, packed_job: PackedJob, folder: Path) -> Task:
     shipment = packed_job.shipment
     bids = [payload.candidate.bid for payload in packed_job.payloads]
-    Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job.short_id)
+    Baseline(shipment.baseline.terms, {}, {}).save(shipment.project.history, job)
     is_device = stat.S_ISCHR(os.fstat(0).st_mode)  # nobody could see a prompt in time
     return Task(
         packed_job,
-        job.options.argv,
+        options.argv,
         {},
         shipment.entries,
         None,
         shipment.open_chunks,
         shipment.baseline,
         # Equal numbers of cores make equal sums, and so none is borrowed.
-        job.options.cores or min(bid.free_cores or bid.cores for bid in bids),
+        options.cores or min(bid.free_cores or bid.cores for bid in bids),
         folder,
         None if is_device else SharedInput(folder),
     )
 
 
 def _announce(
-    job: OpenJob, task: Task, ranking: Ranking, first: SellerWitness, second: Witness
+    options: Options, link: Link, task: Task, first: SellerWitness, second: Witness
 ) -> None:
     for witness in (first, second):
         if isinstance(witness, SellerWitness):
-            announce_limits(job, witness.payload.candidate)
+            announce_limits(options, witness.payload.candidate)
     cores = format_count(task.cores, "core")
-    job.display.print_status(
-        f"job {job.short_id} runs at {first.name}, and for the check at {second.name}, each on"
+    link.display.print_status(
+        f"job {link.short_id} runs at {first.name}, and for the check at {second.name}, each on"
         f" {cores}; its output follows once they agree"
     )
-    job.note_award(ranking, first.payload.candidate.bid)
-    job.display.announce_attended(job.link.job)
 
 
 def _deliver(checks: Checks, task: Task, verdict: Verdict) -> Report:
@@ -147,19 +151,27 @@ def _deliver(checks: Checks, task: Task, verdict: Verdict) -> Report:
         raise problem.reword(remedy=remedy) from None
 
 
-def _print_output(job: OpenJob, verdict: Verdict, shows_errors: bool) -> None:
+def _print_output(display: Display, verdict: Verdict, shows_errors: bool) -> None:
     assert verdict.winner is not None
     output = verdict.results[verdict.winner].output
     for stream in (STDERR, STDOUT) if shows_errors else (STDOUT,):
         with output[stream].open("rb") as file:
             while data := file.read(BATCH_BYTES):
-                job.display.write(stream, data)
+                display.write(stream, data)
 
 
 def _finish(
-    job: OpenJob, packer: Packer, checks: Checks, task: Task, verdict: Verdict, report: Report
+    options: Options,
+    link: Link,
+    consent: Consent,
+    status: JobStatus,
+    payloads: list[SellerPayload],
+    checks: Checks,
+    task: Task,
+    verdict: Verdict,
+    report: Report,
 ) -> int:
-    display = job.display
+    display = link.display
     sentence = describe(verdict)
     exit_code = None
     if verdict.winner is not None:
@@ -168,17 +180,19 @@ def _finish(
         display.print_status(f"checked: {sentence}")
     ending = "not confirmed" if exit_code is None else f"exit code {exit_code}"
     reason = sentence if exit_code is None else f"the exit code is {exit_code}"
-    job.add_note(f"check: {sentence}")
+    status.add_note(f"check: {sentence}")
     with suppress(Problem):  # the node has just stopped
         is_done = exit_code == 0
         counts = {"done": int(is_done), "failed": int(not is_done), "closed": True}
-        shown = job.report("" if is_done else reason, **counts)
+        shown = status.report("" if is_done else reason, **counts)
         ending += f", {describe_cost(shown)}"
-    reporter = make_reporter(job, task.shipment)
+    reporter = make_reporter(link, task.shipment)
     display.print_status(f"{ending}; {reporter.describe_changes(report)}")
     if exit_code:
-        packer.explain_failure([witness.peer for witness in verdict.results])
-    report = reporter.finish(report, may_ask=not job.options.is_confirmed)
+        from econode.exec.deliver.failure_hints import explain_systems  # slow to import
+
+        explain_systems(display, consent, payloads)
+    report = reporter.finish(report, may_ask=not options.is_confirmed)
     if exit_code is None:
         versions = checks.name_versions(task)
         remedy = f"the output and the files are in {versions}" if versions else ""

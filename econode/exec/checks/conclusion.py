@@ -17,7 +17,8 @@ from econode.exec.checks.recruiter import Recruiter
 from econode.exec.checks.vote import Finding, Variation, Verdict, Vote, Witness
 from econode.exec.checks.witnesses import Runner, Task
 from econode.exec.describe.option import Interface
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
+from econode.exec.link import Link
 from econode.exec.path_names import PathNames
 from econode.folders.delivery import Delivery
 from econode.folders.held import HeldResults
@@ -55,8 +56,11 @@ def open_scratch() -> Iterator[Path]:
 class Checks:
     """The checks of one job. Thread-safe; methods raise Problem or OSError."""
 
-    def __init__(self, job: OpenJob, recruiter: Recruiter) -> None:
-        self._job = job
+    def __init__(self, options: Options, link: Link, token: str, recruiter: Recruiter) -> None:
+        self._link = link
+        self._display = link.display
+        self._is_for_token = bool(token)
+        self._is_for_agent = options.interface is Interface.MCP
         self._recruiter = recruiter
         self._variation: Variation = defaultdict(set)
         self._lock = threading.Lock()
@@ -72,7 +76,7 @@ class Checks:
 
         def run_more(witnesses: Sequence[Witness]) -> list[Result | str]:
             if task.own is None and with_result.issuperset(witnesses):
-                self._job.display.print_status_once("they differ, so it runs again at each")
+                self._display.print_status_once("they differ, so it runs again at each")
             found = runner.run_all(witnesses)
             for witness, result in zip(witnesses, found, strict=True):
                 if isinstance(result, Result):
@@ -83,9 +87,9 @@ class Checks:
         def recruit(voting: Sequence[Witness], failed: Sequence[Witness]) -> Witness | str:
             found = self._recruiter.recruit(task, voting, failed)
             if isinstance(found, Message):
-                return self._job.display.word(found)
+                return self._display.word(found)
             if task.own is None:
-                self._job.display.print_status(f"it also runs at {found.name}")
+                self._display.print_status(f"it also runs at {found.name}")
             return found
 
         compare = Comparer(task.baseline, task.folder).compare
@@ -108,20 +112,20 @@ class Checks:
         for witness in versions:
             folder = "-".join(filter(None, (part, _name_folder(verdict, witness))))
             report.add(self._fetch(task, verdict, witness, folder))
-            run = f"{self._job.short_id}/{folder}"
+            run = f"{self._link.short_id}/{folder}"
             output = bytes(verdict.results[witness].output[STDOUT])
             with project.history.lock_folder():
                 HeldResults(project).put_file(run, OUTPUT_NAME, output, is_inert=False)
             with self._lock:
-                assert self._job.display.summary.check is not None
-                self._job.display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
+                assert self._display.summary.check is not None
+                self._display.summary.check["versions"].append(f"{RESULTS_FOLDER}/{run}")
         return report
 
     def _fetch(self, task: Task, verdict: Verdict, witness: Witness, part: str) -> Report:
-        job = self._job
-        is_trusted = not witness.peer or job.link.make_seller(witness.peer).is_trusted()
+        link = self._link
+        is_trusted = not witness.peer or link.make_seller(witness.peer).is_trusted()
         run = Run(
-            job.short_id, witness.peer, is_trusted, task.baseline, part, verdict.winner is None
+            link.short_id, witness.peer, is_trusted, task.baseline, part, verdict.winner is None
         )
         return verdict.results[witness].fetch(Delivery(task.shipment.project, run))
 
@@ -129,22 +133,22 @@ class Checks:
         """Where the unconfirmed versions are, for a message."""
         shipment = task.shipment
         names = PathNames(shipment.scope.root, shipment.scope.working_folder)
-        check = self._job.display.summary.check or {}
+        check = self._display.summary.check or {}
         return " and ".join(names.show(os.fsencode(x)) for x in check.get("versions", ()))
 
     def _summarize(self, task: Task, verdict: Verdict) -> None:
         """The job's summary has its worst verdict, and the unconfirmed parts and losers of all."""
         with self._lock:
             self.counts[verdict.finding] += 1
-            check = self._job.display.summary.check or make_summary(verdict.finding, "")
-            self._job.display.note_check(check)
+            check = self._display.summary.check or make_summary(verdict.finding, "")
+            self._display.note_check(check)
             if verdict.finding is max(self.counts, key=list(Finding).index):
                 check["verdict"] = verdict.finding.value
                 check["detail"] = make_printable(describe(verdict))
             check["checks"] += 1
             if task.own is not None and verdict.excused and not check["excused"]:
                 line = f"the checks leave out {_describe_excused(verdict)}"
-                self._job.display.print_status(line)
+                self._display.print_status(line)
             for key, parts in (("varying", verdict.varying), ("excused", verdict.excused)):
                 names = [*check[key], *map(make_printable, _name_parts(parts))]
                 check[key] = list(dict.fromkeys(names))[:_LISTED_PARTS_MAX]
@@ -153,15 +157,12 @@ class Checks:
                     check[key] = sorted({*check[key], verdict.loser.peer})
 
     def blames(self, verdict: Verdict) -> bool:
-        return not (verdict.excuse or self._job.consent.token or self._is_for_agent())
-
-    def _is_for_agent(self) -> bool:
-        return self._job.options.interface is Interface.MCP
+        return not (verdict.excuse or self._is_for_token or self._is_for_agent)
 
     def _limit(self, report: CheckReport) -> CheckReport:
         """An agent can write a command that tells machines apart. So, like a token, it can only
         have a seller checked more."""
-        if not self._is_for_agent():
+        if not self._is_for_agent:
             return report
         return CheckReport(0, doubted=tuple(dict.fromkeys((*report.doubted, *report.blamed))))
 

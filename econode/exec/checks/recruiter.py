@@ -2,31 +2,30 @@
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import TYPE_CHECKING
 
 from econode.exec import routes
 from econode.exec.checks.vote import Witness
 from econode.exec.checks.witnesses import SellerWitness, Task
 from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.display import YES
-from econode.exec.job import OpenJob
-from econode.exec.pack.packer import Packer
+from econode.exec.link import Link
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.candidates import Candidate
-from econode.exec.place.placer import Placer
+from econode.exec.preparation import JobPreparer
+from econode.folders.consent import Consent, note_sellers
 from econode.folders.history import History
 from econode.problem import Problem
 from econode.schemas.commands import CheckReport, CommandBid, SellerStanding
 from econode.text.peer_names import format_peer_name
 from econode.text.wording import Message, Text, flag, join
 
-if TYPE_CHECKING:
-    from econode.exec.own_machine import OwnMachine
-
+MakeWitness = Callable[[Options, Task], Witness]
+"""Makes a witness of the user's own machine. Raises Problem if that cannot be one."""
 _OWN_TOPIC = "checks here"
 _BIDS_SECONDS = 2.0
 _NO_THIRD = "no third owner's machine can run it"
@@ -40,18 +39,24 @@ class Recruiter:
     """
 
     def __init__(
-        self, job: OpenJob, placer: Placer, packer: Packer, program: str, own: "OwnMachine | None"
+        self,
+        options: Options,
+        link: Link,
+        consent: Consent,
+        preparer: JobPreparer,
+        program: str,
+        make_own_witness: MakeWitness | None,
     ) -> None:
-        self._job = job
-        self._placer = placer
-        self._packer = packer
+        self._options = options
+        self._link = link
+        self._token = consent.token
+        self._preparer = preparer
         self._program = program
-        self._own = own
-        options = job.options
+        self._make_own_witness = make_own_witness
         if "," not in (options.on or "") and options.interface is not Interface.MCP:
             options = replace(options, on=None)
-        self._auction = Auction(options, job.link, program)
-        self._ties = Ties(job.consent.list_sellers())
+        self._auction = Auction(options, link, program)
+        self._ties = Ties(consent.list_sellers())
         self._bids = self._auction.rank(self._ties).bids
         self._asked_s = time.monotonic()
         self.standings: dict[str, SellerStanding] = {}
@@ -67,7 +72,7 @@ class Recruiter:
         with self._lock:
             self._reports += 1
             numbered = CheckReport(self._reports, report.passed, report.doubted, report.blamed)
-        link = self._job.link
+        link = self._link
         response = link.call_patiently(routes.CHECKS, numbered, prefix=link.job)
         self.standings |= {seller.peer: seller for seller in response.sellers}
 
@@ -78,7 +83,9 @@ class Recruiter:
         self, task: Task, payload: SellerPayload, shows_errors: bool = False
     ) -> SellerWitness:
         owner = self.get_owner(payload.candidate.peer)
-        return SellerWitness(self._job, self._packer, task, payload, owner, shows_errors)
+        return SellerWitness(
+            self._options, self._preparer.uploader, task, payload, owner, shows_errors
+        )
 
     def choose(self, voting: Sequence[str], failed: Sequence[str] = ()) -> Candidate | None:
         """The best further seller that can run the command. A second one needs another owner, and
@@ -90,10 +97,10 @@ class Recruiter:
                     continue
                 if len(voting) < 2 and self.get_owner(bid.peer) in owners:
                     break
-                if payload := self._packer.payloads.get(bid.peer):
+                if payload := self._preparer.payloads.get(bid.peer):
                     return payload.candidate
                 try:
-                    return self._placer.check(bid, self._program)
+                    return self._preparer.placer.check(bid, self._program)
                 except Problem as problem:
                     self._refusals[bid.peer] = problem.texts.detail
         return None
@@ -124,16 +131,16 @@ class Recruiter:
                 return join(", and ", (no_second, problem.texts.detail))
 
     def _admit(self, packed_job: PackedJob, candidate: Candidate) -> SellerPayload | None:
-        packer = self._packer
-        if payload := packer.payloads.get(candidate.peer):
+        preparer = self._preparer
+        if payload := preparer.payloads.get(candidate.peer):
             return payload
-        may_join = packer.may_join(packed_job, candidate.peer, False, candidate.has_open_question)
-        if (agreed := candidate if may_join else packer.ask_late(packed_job, candidate)) is None:
+        may_join = preparer.may_join(packed_job, candidate.peer, False, candidate.has_open_question)
+        if (agreed := candidate if may_join else preparer.ask_late(packed_job, candidate)) is None:
             reason = f"you have not agreed that {candidate.seller.name} gets all these files"
             self._refusals[candidate.peer] = reason
             return None
-        packer.note_recipients(packed_job, [agreed])
-        return packer.admit(packed_job, agreed)
+        note_sellers(packed_job.shipment.project.history, [agreed.peer])
+        return preparer.admit(packed_job, agreed)
 
     def _explain_no_second(self, taken: Sequence[str]) -> Text:
         reasons = list(self._refusals.values())
@@ -145,11 +152,11 @@ class Recruiter:
         return "no second owner's machine can run it" + because
 
     def _recruit_own(self, task: Task) -> Witness:
-        if self._job.consent.token:
+        if self._token:
             raise _refuse("this machine never checks for a token")
-        if self._own is None:
+        if self._make_own_witness is None:
             raise _refuse("this machine checks only for `econode exec`")
-        witness = self._own.make_witness(self._job, task)
+        witness = self._make_own_witness(self._options, task)
         if self._may_run_here is None:
             self._may_run_here = self._agrees_to_run_here(task.shipment.project.history)
         if not self._may_run_here:
@@ -159,13 +166,13 @@ class Recruiter:
         return witness
 
     def _agrees_to_run_here(self, history: History) -> bool:
-        if self._job.options.is_confirmed or history.get(_OWN_TOPIC) is not None:
+        if self._options.is_confirmed or history.get(_OWN_TOPIC) is not None:
             return True
         line = (
             "no second owner's machine can check this command. This machine can: in a sandbox like"
             " a seller's, with a copy of the project"
         )
-        display = self._job.display
+        display = self._link.display
         with display.lock:
             if not display.can_ask():
                 return False

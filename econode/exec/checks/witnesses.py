@@ -19,13 +19,13 @@ import msgspec
 from econode.exec import routes, transfer
 from econode.exec.checks.comparison import Result
 from econode.exec.checks.vote import Witness
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
 from econode.exec.link import Link
-from econode.exec.pack.packer import Packer
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.award import LATE_SECONDS, is_late
 from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.upload import Uploader
 from econode.folders.baseline import Baseline
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import Entry
@@ -146,15 +146,15 @@ class SellerWitness:
 
     def __init__(
         self,
-        job: OpenJob,
-        packer: Packer,
+        options: Options,
+        uploader: Uploader,
         task: Task,
         payload: SellerPayload,
         owner: str,
         shows_errors: bool,
     ) -> None:
-        self._job = job
-        self._packer = packer
+        self._options = options
+        self._uploader = uploader
         self._task = task
         self.payload = payload
         self._cores = min(task.cores, payload.candidate.bid.cores)
@@ -164,7 +164,7 @@ class SellerWitness:
         self.name = self.seller.name
         self.owner = owner
         self._shows_errors = shows_errors
-        self._lateness = _Lateness(job.link)
+        self._lateness = _Lateness(self.seller.link)
         self._command: RemoteCommand | None = None
         self._is_cancelled = False
 
@@ -173,11 +173,11 @@ class SellerWitness:
         if self._order is None:
             task = self._task
             seller = self.seller
-            included = self._packer.upload_surroundings(self.payload, seller)
+            included = self._uploader.upload_surroundings(self.payload, seller)
             parts = [task.common] if task.own is None else [task.common, task.own]
-            display = self._job.display
+            display = self.seller.link.display
             self._order = order_payload(
-                self._job,
+                self._options,
                 self.payload,
                 task.argv,
                 task.variables,
@@ -202,7 +202,7 @@ class SellerWitness:
 
     def run(self) -> Result:
         order = self.send_files()
-        display = self._job.display
+        display = self.seller.link.display
         command = self._command = RemoteCommand(self.seller)
         folder = self._task.folder
         output = make_output(folder)
@@ -218,7 +218,7 @@ class SellerWitness:
                     if shows_errors and stream == STDERR:
                         display.write(stream, data)
 
-                command.buy(order, self._cores, self._job.options)
+                command.buy(order, self._cores, self._options)
                 on_failure.callback(command.cancel)
                 if self._is_cancelled:  # while its files were under way
                     command.cancel()

@@ -6,8 +6,7 @@ from pathlib import Path
 
 from econode.exec.deliver.job_end import await_end
 from econode.exec.display import shorten
-from econode.exec.job import get_token
-from econode.exec.link import Link
+from econode.exec.link import Link, get_token
 from econode.exec.place.system_answers import explain_detached_failure
 from econode.exec.place.vetting import vet_release
 from econode.exec.routes import SHOW, SWEEP

@@ -5,8 +5,12 @@ import re
 from collections.abc import Iterator, Sequence
 
 from econode.environments.program_packages import advise_options, suggest_option
+from econode.exec.display import Display
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.notices import Notices
+from econode.exec.pack.payload import SellerPayload
+from econode.exec.place.candidates import make_advice
+from econode.folders.consent import Consent
 from econode.folders.git_stand_in import SEND_HISTORY, list_repositories
 from econode.folders.scope import ExtraKind, holds_home, is_within
 from econode.formats.commands.container_paths import HOME, is_system_path
@@ -120,6 +124,17 @@ class FailureHints(Notices):
         unsent = [model for model in cached if model not in self._scan.included]
         named = [model for model in unsent if model.rpartition(b"--")[2] in text]
         return named or ([cache] if unsent and cache not in self._scan.included else [])
+
+
+def explain_systems(
+    display: Display, consent: Consent, payloads: Sequence[SellerPayload], output: bytes = b""
+) -> None:
+    """Say how the system in which a command has failed at these sellers differs from home's."""
+    if line := make_advice(consent, (each.candidate for each in payloads)).explain_failure():
+        display.print_status_once(line)
+    if system := next((each.system for each in payloads if each.system), None):
+        for line in system.explain_failure(output):
+            display.print_status_once(line)
 
 
 def _is_provided(location: bytes) -> bool:

@@ -9,7 +9,7 @@ from itertools import product
 import msgspec
 
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, YES, Display
-from econode.exec.job import OpenJob
+from econode.exec.link import Link
 from econode.exec.path_names import NAMES_SHOWN, PathNames, join_few
 from econode.folders.accepting import Acceptance, list_approvable
 from econode.folders.approvals import find_place
@@ -283,8 +283,8 @@ class Reporter:
         return f"{line}To take the results: {command} {' '.join(map(self._names.quote, places))}"
 
 
-def make_reporter(job: OpenJob, shipment: Shipment) -> Reporter:
-    return Reporter(job.display, shipment.project, job.short_id, job.consent.working_folder)
+def make_reporter(link: Link, shipment: Shipment) -> Reporter:
+    return Reporter(link.display, shipment.project, link.short_id, shipment.scope.working_folder)
 
 
 def _join(names: set[bytes]) -> str:

@@ -12,7 +12,8 @@ from econode.environments.program_packages import add_linker
 from econode.errors import Error
 from econode.exec.describe.options import Options
 from econode.exec.display import Display
-from econode.folders.scope import Scope
+from econode.folders.consent import Consent
+from econode.folders.scope import ExtraKind, Scope
 from econode.problem import Problem
 from econode.project.target import Target
 from econode.text.wording import Text, flag
@@ -52,6 +53,15 @@ class Packages:
                 target,
                 self._options.argv[1:],
             )
+
+    def capture_widest(self, consent: Consent, peer: str, target: Target) -> Captured:
+        """The environment for a seller, with the project's widest root.
+
+        A probe sends this before any question, so outside folders count only once agreed to.
+        """
+        roots = [extra for extra in consent.proposed if extra.kind is ExtraKind.ROOT]
+        agreed = consent.find_scope([peer]).extras
+        return self.capture(consent.make_scope([*roots, *agreed]), target)
 
     def describe_tools(self, target: Target) -> bytes:
         with self._announce_if_slow("asking conda-forge") if self.tools else nullcontext():

@@ -6,10 +6,11 @@ from collections.abc import Iterator
 from contextlib import closing
 
 from econode.client.address import TOKEN_VARIABLE, read_token_variable
+from econode.exec.describe.options import Options
 from econode.exec.display import OWN_FAILURE_EXIT_CODE
-from econode.exec.job import OpenJob
-from econode.exec.link import Seller
-from econode.exec.place.auction import Ties
+from econode.exec.job import JobStatus
+from econode.exec.link import Link, Seller
+from econode.exec.place.auction import Auction, Ties
 from econode.exec.place.probes import PROBES_TOPIC
 from econode.exec.place.system_answers import name_topic
 from econode.exec.transfer import SENT_TOPIC
@@ -24,38 +25,39 @@ _TIMEOUT_SECONDS = 15.0
 _RETRY_SECONDS = 1.0
 
 
-def forget_project(job: OpenJob) -> int:
+def forget_project(
+    options: Options, link: Link, roots: list[str], status: JobStatus, auction: Auction
+) -> int:
     """Returns the exit code. Raises Problem."""
     if read_token_variable():  # the node would refuse, but only once the answers are gone
         raise Problem(
             "not-own-work", "only the node's owner can forget a project", where=TOKEN_VARIABLE
         )
-    roots = job.consent.list_roots()
     peers = _list_all_sellers(roots)
-    if job.options.on is not None:
-        peers = {bid.peer for bid in job.auction.rank(Ties()).bids}
-    if not job.options.is_confirmed:
+    if options.on is not None:
+        peers = {bid.peer for bid in auction.rank(Ties()).bids}
+    if not options.is_confirmed:
         _check_all_fetched(roots)
     if not peers:
-        job.display.print_status("no partner has had this project")
+        link.display.print_status("no partner has had this project")
     has_failed = False
     reason = ""
     for peer in sorted(peers):
-        seller = job.link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
+        seller = link.make_seller(peer).with_timeout(_TIMEOUT_SECONDS)
         _forget_answers(roots, peer)
         try:
             for root in roots:
                 _forget_root(seller, root)
-            job.display.print_status(f"{seller.name} has deleted its files of this project")
+            link.display.print_status(f"{seller.name} has deleted its files of this project")
         except Problem as problem:
             has_failed = True
             reason = problem.detail
-            job.display.print_status(f"not deleted at {reason}")
-    if job.options.on is None and not has_failed:
+            link.display.print_status(f"not deleted at {reason}")
+    if options.on is None and not has_failed:
         for history in _open_each(roots):
             for topic in (UNFETCHED_TOPIC, *history.list_everybodys(LEFT_THERE_TOPIC)):
                 history.forget(topic)
-    job.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
+    status.report(reason, done=int(not has_failed), failed=int(has_failed), closed=True)
     return OWN_FAILURE_EXIT_CODE if has_failed else 0
 
 

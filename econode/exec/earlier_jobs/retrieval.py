@@ -17,8 +17,7 @@ from econode.exec.deliver.earlier_command import (
 from econode.exec.deliver.job_end import await_end
 from econode.exec.deliver.reporter import Reporter, explain_delivery_errors, has_failed
 from econode.exec.display import OWN_FAILURE_EXIT_CODE, Display, describe_cost, shorten
-from econode.exec.job import get_token
-from econode.exec.link import Link
+from econode.exec.link import Link, get_token
 from econode.exec.path_names import PathNames, join_few
 from econode.exec.routes import LIST, SHOW
 from econode.exec.run.remote_command import (

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import msgspec
 
 from econode.environments.captured import Captured, CarriedPackage
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
 from econode.exec.link import explain
 from econode.folders.project import Project
 from econode.formats.commands.manifest import Entry, Kind, list_parents
@@ -106,15 +107,19 @@ def make_files_part(files: Iterable[tuple[Entry, bytes]]) -> Environment:
     return Environment(entries=entries, locations=locations)
 
 
-def pack_packages(job: OpenJob, captured: Captured, agreed: Collection[str]) -> Environment:
+def pack_packages(
+    options: Options, display: Display, captured: Captured, agreed: Collection[str]
+) -> Environment:
     """Carry the packages in `agreed`. Raises Problem or OSError."""
     if withheld := captured.carried.keys() - agreed:
         names = ", ".join(sorted(withheld))
         line = f"left out of the environment: {names} (not agreed to; " + flag("--yes")
-        job.display.print_status_once(line + " agrees, and " + flag("--forget") + " clears a no)")
+        display.print_status_once(line + " agrees, and " + flag("--forget") + " clears a no)")
     packages = [package for name, package in captured.carried.items() if name in agreed]
     parts = [
-        _pack_site(job, site, [file for x in packages if x.site == site for file in x.files])
+        _pack_site(
+            options, display, site, [file for x in packages if x.site == site for file in x.files]
+        )
         for site in dict.fromkeys(package.site for package in packages)
     ]
     description = (
@@ -124,9 +129,9 @@ def pack_packages(job: OpenJob, captured: Captured, agreed: Collection[str]) -> 
     return combine([Environment(description, mounts=mounts), *parts])
 
 
-def _pack_site(job: OpenJob, site: str, files: list[str]) -> Environment:
+def _pack_site(options: Options, display: Display, site: str, files: list[str]) -> Environment:
     carried = []
-    with closing(Project(site, job.options.owners_variables)) as project:
+    with closing(Project(site, options.owners_variables)) as project:
         for file in map(os.fsencode, files):
             location = os.path.realpath(project.prefix + file)
             if not os.path.isfile(location):  # it is missing here, too
@@ -135,7 +140,7 @@ def _pack_site(job: OpenJob, site: str, files: list[str]) -> Environment:
             entry, finding = project.read_file(path, location, os.stat(location), lambda _: None)
             if _must_stay(project.prefix + file, finding):
                 line = f"left out of the environment: {os.fsdecode(file)} (a secret)"
-                job.display.print_status_once(line)
+                display.print_status_once(line)
             else:
                 carried.append((entry, location))
         part = make_files_part(carried)

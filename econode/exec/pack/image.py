@@ -13,7 +13,6 @@ from msgspec.structs import replace
 from econode.exec.describe.image_source import JobImage
 from econode.exec.describe.options import Options
 from econode.exec.display import YES, Display
-from econode.exec.job import OpenJob
 from econode.exec.pack.environment import (
     SNAPSHOT_BYTES_MAX,
     Environment,
@@ -25,6 +24,7 @@ from econode.exec.pack.question import describe_files
 from econode.exec.path_names import join_few
 from econode.exec.place.candidates import Candidate
 from econode.exec.place.vetting import explain_whole_copy
+from econode.folders.consent import Consent
 from econode.folders.scope import Extra, ExtraKind
 from econode.formats.commands.container_paths import REPLACED_ETC_FILES
 from econode.formats.commands.manifest import Entry, Kind
@@ -46,13 +46,17 @@ _MOUNT_POINTS = (
 
 
 def settle_image(
-    job: OpenJob, images: JobImage, recipients: Mapping[str, str], machine: str
+    display: Display,
+    consent: Consent,
+    is_confirmed: bool,
+    images: JobImage,
+    recipients: Mapping[str, str],
+    machine: str,
 ) -> None:
     """Get the user's yes for the sellers that have not had this image. A no is not kept.
 
     Raises Problem.
     """
-    consent, display = job.consent, job.display
     extra = Extra(ExtraKind.IMAGE, os.fsencode(images.source.name))
     consent.propose([extra])
     new = {x: name for x, name in recipients.items() if not consent.read_answers([x]).get(extra)}
@@ -64,7 +68,7 @@ def settle_image(
         line = f"the image {images.source.name} ({size}) goes to {name}, who can read it"
         display.print_status(line)
     question = "Send the image, also in later versions? [y/N]"
-    if not (job.options.is_confirmed or (display.can_ask() and display.ask(question) in YES)):
+    if not (is_confirmed or (display.can_ask() and display.ask(question) in YES)):
         raise Problem("not-confirmed", "the image was not sent", remedy=flag("--yes") + " agrees")
     consent.record(new, [extra], is_agreed=True)
 

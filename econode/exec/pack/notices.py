@@ -3,12 +3,14 @@
 import os
 from collections.abc import Collection, Iterator, Sequence
 
+from econode.exec.link import Link
 from econode.exec.path_names import PathNames
-from econode.folders.baseline import list_unfetched
+from econode.exec.place.candidates import Candidate
+from econode.folders.baseline import list_unfetched, note_abandoned
 from econode.folders.consent import Consent
 from econode.folders.git_stand_in import SEND_HISTORY
 from econode.folders.held import Held, get_job, list_paths
-from econode.folders.history import locate_history
+from econode.folders.history import History, locate_history
 from econode.folders.scope import WHOLE_IMAGE, Extra, ExtraKind, is_within
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import list_parents
@@ -19,7 +21,7 @@ from econode.project.languages import is_test_runners
 from econode.text.wording import Text, flag, join
 
 _OPTIONS_SUGGESTED = 6
-JOBS_NAMED = 5
+_JOBS_NAMED = 5
 
 
 class Notices:
@@ -131,9 +133,9 @@ class Notices:
             yield f"results of the jobs before this one go along: {self._names.summarize(files)}"
         yield from self._describe_missing(continuation.missing)
         if jobs := [job for job in list_unfetched(self._history) if job not in chained_jobs]:
-            more = f" and {len(jobs) - JOBS_NAMED:,} more" if len(jobs) > JOBS_NAMED else ""
+            more = f" and {len(jobs) - _JOBS_NAMED:,} more" if len(jobs) > _JOBS_NAMED else ""
             yield (
-                f"this run lacks any results of job {', '.join(jobs[:JOBS_NAMED])}{more}."
+                f"this run lacks any results of job {', '.join(jobs[:_JOBS_NAMED])}{more}."
                 f" To get them: econode job fetch {jobs[0] if len(jobs) == 1 else 'ID'}"
             )
         roots = [*list_parents(self._scope.root), *map(os.path.dirname, self._scan.results_folders)]
@@ -166,6 +168,22 @@ class Notices:
         location = os.path.normpath(os.path.join(self._scope.working_folder, word))
         is_inside = is_within(location, self._scope.root)
         return self._scope.to_relative(location) if is_inside else location
+
+
+def abandon_lost_jobs(link: Link, history: History) -> None:
+    """Stop naming the unfetched jobs that were cancelled, or that the node has forgotten."""
+    for short_id in list_unfetched(history)[:_JOBS_NAMED]:
+        job = link.find_job(short_id)
+        if job is None or job.state == "cancelled":
+            note_abandoned(history, short_id)
+
+
+def announce_other_systems(link: Link, candidates: Sequence[Candidate]) -> None:
+    others = [each.peer for each in candidates if each.system is None]
+    if 0 < len(others) < len(candidates):
+        names = ", ".join(link.make_seller(peer).name for peer in others)
+        line = f"your system does not go to {names}, so the partners' results may differ"
+        link.display.print_status_once(line)
 
 
 def require_predecessors_files(shipment: Shipment, job: str, awaited: Collection[str]) -> None:

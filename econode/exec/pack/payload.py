@@ -1,6 +1,7 @@
 """The results of packing: a project, and all that each seller gets with it."""
 
 from collections.abc import Mapping, Sequence
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -9,13 +10,18 @@ from econode.exec.place.candidates import Candidate
 from econode.folders.shipment import Shipment
 from econode.formats.commands.manifest import count_bytes
 
+if TYPE_CHECKING:
+    from econode.exec.pack.system_bundle import SystemBundle
+
 
 class SellerPayload(msgspec.Struct, frozen=True):
-    """All that goes to one seller. The `Packer` makes one only with the user's consent."""
+    """All that goes to one seller. It is made only with the user's consent."""
 
     candidate: Candidate
     shipment: Shipment
     environment: Environment
+    system: "SystemBundle | None"
+    """The listings of this machine's system, if the command runs in that."""
 
 
 class PackedJob(msgspec.Struct, frozen=True):

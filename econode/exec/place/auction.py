@@ -91,7 +91,7 @@ class Ranking:
 
     def __init__(self, options: Options, response: CommandBids, ties: Ties) -> None:
         self._options = options
-        self._ties = ties
+        self.ties = ties
         cores = options.cores or response.busy_cores
         self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
         bids = self._stated = response.bids
@@ -108,22 +108,22 @@ class Ranking:
         return min(filter(self._could_run, self._stated), key=self._rank, default=None)
 
     def _rank(self, bid: CommandBid) -> tuple[float, ...]:
-        is_preferred = bid.peer == (self._ties.predecessors_seller or self._ties.holder)
+        is_preferred = bid.peer == (self.ties.predecessors_seller or self.ties.holder)
         return not is_preferred, not self._is_allowed(bid), self._is_new(bid), *self._score(bid)
 
     def _is_new(self, bid: CommandBid) -> bool:
         """Whether only `--yes` or `--on` lets the seller read the project."""
-        return bid.reader != "listed" and bid.peer not in self._ties.known_sellers
+        return bid.reader != "listed" and bid.peer not in self.ties.known_sellers
 
     def _is_allowed(self, bid: CommandBid) -> bool:
-        is_first_run = not self._ties.known_sellers
-        return self._options.is_confirmed or is_first_run or bid.peer in self._ties.known_sellers
+        is_first_run = not self.ties.known_sellers
+        return self._options.is_confirmed or is_first_run or bid.peer in self.ties.known_sellers
 
     def _assess(self, bid: CommandBid) -> AssessedBid:
         upload_s = 0.0
-        if bid.peer not in self._ties.known_sellers:
+        if bid.peer not in self.ties.known_sellers:
             bytes_per_s = bid.bytes_per_s or USUAL_BYTES_PER_SECOND
-            upload_s = _SETUP_SECONDS + self._ties.project_bytes / bytes_per_s
+            upload_s = _SETUP_SECONDS + self.ties.project_bytes / bytes_per_s
         return assess_bid(bid, self._options.cores, upload_s)
 
     def _score(self, bid: CommandBid) -> tuple[bool, float, int]:
@@ -149,7 +149,7 @@ class Ranking:
     def explain_win(self, winner: CommandBid) -> Text:
         if self._options.on is not None and len(self.bids) == 1:
             return "you chose it"
-        if winner.peer == self._ties.predecessors_seller:
+        if winner.peer == self.ties.predecessors_seller:
             return "it has the job before it"
         behind = self.bids[self.bids.index(winner) + 1 :]
         if not (rivals := list(filter(self._could_run, behind))):
@@ -157,7 +157,7 @@ class Ranking:
         rival = min(rivals, key=self._score)
         if self._score(rival) < self._score(winner):
             name = format_peer_name(rival.peer, rival.name)
-            is_holder = winner.peer == self._ties.holder
+            is_holder = winner.peer == self.ties.holder
             cause = "it continues from held results" if is_holder else "it has had this project"
             if not is_holder and self._is_new(rival):
                 cause = "it may read your work"

@@ -5,7 +5,6 @@ from collections.abc import Iterable, Iterator
 import msgspec
 
 from econode.exec.describe.options import Options
-from econode.exec.job import OpenJob
 from econode.exec.link import Seller
 from econode.exec.place.system_answers import Advice
 from econode.exec.place.system_choice import SystemUse
@@ -61,9 +60,9 @@ class Candidate(msgspec.Struct, frozen=True):
             yield line + flag("--gpus", 0) + " declines"
 
 
-def announce_limits(job: OpenJob, candidate: Candidate) -> None:
-    if limits := candidate.describe_limits(job.options):
-        job.display.print_status_once(limits)
+def announce_limits(options: Options, candidate: Candidate) -> None:
+    if limits := candidate.describe_limits(options):
+        candidate.seller.link.display.print_status_once(limits)
 
 
 def make_advice(consent: Consent, candidates: Iterable[Candidate]) -> Advice:

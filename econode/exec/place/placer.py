@@ -1,18 +1,19 @@
 """Probes sellers, and makes a `Candidate` of each that can run the command."""
 
 import os
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import TYPE_CHECKING
 
 from msgspec.structs import replace
 
-from econode.environments.captured import Captured
 from econode.environments.program_packages import find_toolchain
+from econode.exec.describe.options import Options
 from econode.exec.describe.packages import Packages
-from econode.exec.job import OpenJob
-from econode.exec.link import Seller, SellerFailed
+from econode.exec.link import Link, Seller, SellerFailed
 from econode.exec.place.candidates import Candidate, make_advice
+from econode.exec.place.probes import Probes
 from econode.exec.place.refusals import explain_lack, explain_no_seller
+from econode.exec.place.staying_packages import vet_sellers_system
 from econode.exec.place.system_choice import SystemChooser
 from econode.exec.place.vetting import (
     Objection,
@@ -21,8 +22,10 @@ from econode.exec.place.vetting import (
     vet_room,
     vet_seller,
 )
+from econode.folders.consent import Consent
 from econode.folders.held import HeldResults
-from econode.folders.scope import ExtraKind, is_within
+from econode.folders.project import Project
+from econode.folders.scope import is_within
 from econode.formats.commands.manifest import list_parents
 from econode.formats.commands.messages import Probe, RefusalCause
 from econode.machine.platforms import read_glibc
@@ -46,17 +49,26 @@ class Placer:
     the user has agreed to that folder earlier.
     """
 
-    def __init__(self, job: OpenJob) -> None:
-        self._job = job
-        self._options = job.options
-        self._consent = job.consent
-        self.packages = Packages(job.options, job.display)
-        self.system = SystemChooser(job)
+    def __init__(
+        self,
+        options: Options,
+        link: Link,
+        consent: Consent,
+        probes: Probes,
+        open_project: Callable[[bytes], Project],
+    ) -> None:
+        self._link = link
+        self._probes = probes
+        self._open_project = open_project
+        self._options = options
+        self._consent = consent
+        self.packages = Packages(options, link.display)
+        self.system = SystemChooser(options, link.display, consent)
         self.image: JobImage | None = None
-        if job.options.image:
+        if options.image:
             from econode.exec.describe import image_source  # slow to import
 
-            self.image = image_source.JobImage(job.options, job.display)
+            self.image = image_source.JobImage(options, link.display)
 
     def close(self) -> None:
         if self.image is not None:
@@ -75,12 +87,12 @@ class Placer:
 
     def check(self, bid: CommandBid, program: str) -> Candidate:
         """Raises Problem if it can be known that the command would not run there."""
-        seller = Seller(self._job.link, bid.peer, format_peer_name(bid.peer, bid.name))
+        seller = Seller(self._link, bid.peer, format_peer_name(bid.peer, bid.name))
         _raise(seller, vet_seller(self._options, bid))
-        needed, machine = _find_requirements(self._job, program)
+        needed, machine = self._find_requirements(program)
         # The environment is chosen for the platform that a first probe reveals.
         probe = Probe(b"", self._consent.working_folder, machine, b"")
-        terms = self._job.probes.ask(seller, probe)
+        terms = self._probes.ask(seller, probe)
         _raise(seller, vet_seller(self._options, bid, terms))
         candidate = Candidate(
             bid, seller, program, terms, read_target(bid.machine, terms), None, False
@@ -90,7 +102,7 @@ class Placer:
             self._check_image(self.image, candidate)
         if candidate.system or self.image or self._may_come_with_tools(candidate, needed):
             needed = ""
-        description = self.capture_widest(candidate).description
+        description = self._describe_packages(candidate)
         probe = replace(probe, program=os.fsencode(needed), environment=description)
         try:
             candidate = self._probe(candidate, probe)
@@ -100,7 +112,7 @@ class Placer:
             candidate = self._bring_program(candidate, probe)
         _raise(seller, vet_seller(self._options, bid, candidate.terms, description))
         if self._options.gpus is None and (mismatch := vet_driver(candidate.terms, description)):
-            self._job.display.print_status_once(
+            self._link.display.print_status_once(
                 f"{seller.name}: " + mismatch.reason + ", and will find no GPU; " + mismatch.remedy
             )
         return candidate
@@ -112,33 +124,56 @@ class Placer:
         except Problem as problem:
             raise explain_no_seller([problem], candidate.program) from None
 
-    def capture_widest(self, candidate: Candidate) -> Captured:
-        """The environment for a seller, with the project's widest root.
+    def vet_own_packages(self, candidate: Candidate) -> None:
+        """Refuse or warn if the user's own packages would stay, as the seller's system is used."""
+        if candidate.system is None and self.image is None:
+            vet_sellers_system(self.system.libraries, candidate, self._consent, self._link.display)
 
-        A probe sends this before any question, so outside folders count only once agreed to.
-        """
-        roots = [extra for extra in self._consent.proposed if extra.kind is ExtraKind.ROOT]
-        agreed = self._consent.find_scope([candidate.peer]).extras
-        return self.packages.capture(self._consent.make_scope([*roots, *agreed]), candidate.target)
+    def _describe_packages(self, candidate: Candidate) -> bytes:
+        captured = self.packages.capture_widest(self._consent, candidate.peer, candidate.target)
+        return captured.description
 
-    def may_have_own(self, candidate: Candidate, program: str) -> bool:
-        """Whether a run may get a program from elsewhere than this machine's system."""
-        if candidate.system or self.image or self._options.tools:
-            return candidate.system is None
-        try:
-            probe = Probe(os.fsencode(program), self._consent.working_folder, "", b"")
-            self._job.probes.ask(candidate.seller, probe)
-        except SellerFailed as refusal:
-            return refusal.cause != RefusalCause.NO_PROGRAM
-        return True
+    def _find_requirements(self, program: str) -> tuple[str, str]:
+        """The program that the seller must have, and the architecture; each may be empty."""
+        if "/" not in program or not self._may_travel(program):
+            return program, ""
+        if self._is_held(program):  # an earlier run has built it there
+            return "", ""
+        if not os.path.isfile(program):
+            return "" if self._options.after else program, ""  # the job before it may build it
+        with open(program, "rb") as file:
+            head = file.read(256)
+        if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):
+            uses_env = words[0].endswith("/env") and len(words) == 2
+            return words[1] if uses_env else words[0], ""
+        if head.startswith(b"\x7fELF"):
+            return "", _ELF_MACHINES.get(head[18:20], "another processor")
+        return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
+
+    def _may_travel(self, program: str) -> bool:
+        """Whether a program is a file of the project, or an included one."""
+        location = os.path.abspath(os.fsencode(program))
+        scope = self._consent.make_scope(self._consent.proposed)
+        tops = scope.root, *scope.list_outside_includes()
+        folders = [x for x in list_parents(location) if is_within(os.path.dirname(x), *tops)]
+        is_sent = is_within(location, *tops) and not any(map(is_environment, folders))
+        return is_sent and not os.path.isdir(location)
+
+    def _is_held(self, program: str) -> bool:
+        for root in self._consent.list_roots():
+            path = os.fsencode(os.path.relpath(program, root))
+            results = HeldResults(self._open_project(os.fsencode(root)))
+            if any(held.counts and results.is_own(held) for held in results.list_at(path)):
+                return True
+        return False
 
     def _probe(self, candidate: Candidate, probe: Probe) -> Candidate:
-        terms = self._job.probes.ask(candidate.seller, probe)
+        terms = self._probes.ask(candidate.seller, probe)
         return _retarget(replace(candidate, terms=terms))
 
     def _choose_system(self, candidate: Candidate, probe: Probe, needed: str) -> Candidate:
         def seller_lacks() -> bool:
-            description = self.capture_widest(candidate).description
+            description = self._describe_packages(candidate)
             try:
                 self._probe(
                     candidate, replace(probe, program=os.fsencode(needed), environment=description)
@@ -151,7 +186,7 @@ class Placer:
             candidate.bid, candidate.seller, candidate.terms, needed, seller_lacks
         )
         chosen = _retarget(replace(candidate, system=use, is_system_advised=is_advised))
-        if use and not self.system.has_python(use, self.capture_widest(chosen).description):
+        if use and not self.system.has_python(use, self._describe_packages(chosen)):
             return candidate
         return chosen
 
@@ -183,7 +218,14 @@ class Placer:
             raise self._advise_system(candidate, lack)
         candidate = self._probe(candidate, replace(probe, program=b""))
         try:
-            specs = offer_toolchain(self._job, toolchain, program, candidate)
+            specs = offer_toolchain(
+                self._link.display,
+                self._consent,
+                self._options.is_confirmed,
+                toolchain,
+                program,
+                candidate,
+            )
         except Problem as problem:
             raise self._advise_system(candidate, problem) from None
         self.packages.add_tools(specs)
@@ -206,40 +248,3 @@ def _retarget(candidate: Candidate) -> Candidate:
         glibc = min(target.glibc, read_glibc() if any(read_glibc()) else target.glibc)
         target = target._replace(stated_glibc=glibc, has_own_system=True)
     return replace(candidate, target=target)
-
-
-def _find_requirements(job: OpenJob, program: str) -> tuple[str, str]:
-    """The program that the seller must have, and the architecture; each may be empty."""
-    if "/" not in program or not _may_travel(job, program):
-        return program, ""
-    if _is_held(job, program):  # an earlier run has built it there
-        return "", ""
-    if not os.path.isfile(program):
-        return "" if job.options.after else program, ""  # the job before it may build it
-    with open(program, "rb") as file:
-        head = file.read(256)
-    if head.startswith(b"#!") and (words := os.fsdecode(head[2:].split(b"\n")[0]).split()):
-        uses_env = words[0].endswith("/env") and len(words) == 2
-        return words[1] if uses_env else words[0], ""
-    if head.startswith(b"\x7fELF"):
-        return "", _ELF_MACHINES.get(head[18:20], "another processor")
-    return "", "macOS" if head.startswith(_MACH_O_MAGIC) else ""
-
-
-def _may_travel(job: OpenJob, program: str) -> bool:
-    """Whether a program is a file of the project, or an included one."""
-    location = os.path.abspath(os.fsencode(program))
-    scope = job.consent.make_scope(job.consent.proposed)
-    tops = scope.root, *scope.list_outside_includes()
-    folders = [x for x in list_parents(location) if is_within(os.path.dirname(x), *tops)]
-    is_sent = is_within(location, *tops) and not any(map(is_environment, folders))
-    return is_sent and not os.path.isdir(location)
-
-
-def _is_held(job: OpenJob, program: str) -> bool:
-    for root in job.consent.list_roots():
-        path = os.fsencode(os.path.relpath(program, root))
-        results = HeldResults(job.open_project(os.fsencode(root)))
-        if any(held.counts and results.is_own(held) for held in results.list_at(path)):
-            return True
-    return False

@@ -5,11 +5,13 @@ bids are under way. The seller learns nothing new from them, and its responses a
 """
 
 from collections import defaultdict
+from contextlib import closing
 
 import msgspec
 
 from econode.exec.link import Link, Seller, Sent
-from econode.folders.history import History
+from econode.folders.consent import Consent
+from econode.folders.history import History, locate_history
 from econode.formats.commands import messages
 from econode.formats.commands.messages import Done, Probe
 
@@ -28,7 +30,13 @@ class Probes:
         self._early: dict[tuple[str, bytes], Sent] = {}
         self._asked = defaultdict[str, list[bytes]](list)
 
-    def repeat_last(self, history: History) -> None:
+    def repeat_last(self, consent: Consent) -> None:
+        for root in consent.list_roots():
+            if locate_history(root).exists():
+                with closing(History(root, consent.token)) as history:
+                    self._repeat(history)
+
+    def _repeat(self, history: History) -> None:
         if (stored := history.get(history.own(PROBES_TOPIC), self._key)) is None:
             return
         peer, requests = msgspec.msgpack.decode(stored, type=tuple[str, list[bytes]])

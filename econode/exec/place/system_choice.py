@@ -9,10 +9,12 @@ from functools import cached_property
 from typing import TYPE_CHECKING, NamedTuple
 
 from econode.environments.choosing import Choice, choose, find_program
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
 from econode.exec.link import Seller
 from econode.exec.place.system_answers import BASE, OWN_SETTINGS, read_answers, record_answer
 from econode.exec.place.vetting import Objection, explain_whole_system
+from econode.folders.consent import Consent
 from econode.formats.commands.messages import Done
 from econode.formats.commands.revisions import REVISION_OF_OWN_FOLDERS
 from econode.machine.platforms import MACHINE
@@ -72,12 +74,12 @@ class SystemChooser:
     Only `--system` by the owner, or a yes to the question, closes what is open in a `SystemUse`.
     """
 
-    def __init__(self, job: OpenJob) -> None:
-        self._options = job.options
-        self._consent = job.consent
-        self._root = job.consent.widest_root
-        self._display = job.display
-        self._variables = os.environ | job.options.owners_variables
+    def __init__(self, options: Options, display: Display, consent: Consent) -> None:
+        self._options = options
+        self._consent = consent
+        self._root = consent.widest_root
+        self._display = display
+        self._variables = os.environ | options.owners_variables
         self.may_ask = not (self._options.is_confirmed or self._consent.token)
         self.may_ask = self.may_ask and self._display.can_ask()
         self.is_typed = self._options.system is True and not self._consent.token

@@ -4,29 +4,33 @@ A scan has to wait for that choice, so the project's size is that of an earlier 
 """
 
 import os
+from collections.abc import Callable
 from functools import partial
 
-from econode.exec.job import OpenJob, get_token
-from econode.exec.link import Link
+from econode.exec.link import Link, get_token
 from econode.exec.place.auction import Ties
+from econode.folders.consent import Consent
 from econode.folders.held import HeldResults
 from econode.folders.history import History, locate_history
+from econode.folders.project import Project
 
 _SIZE_TOPIC = "size"
 _SIZE_STEP_BYTES = 1 << 20
 
 
-def read_ties(job: OpenJob, predecessors_seller: str = "") -> Ties:
+def read_ties(
+    link: Link, consent: Consent, open_project: Callable[[bytes], Project], predecessors_seller: str
+) -> Ties:
     """Raises Problem or OSError."""
-    roots = (root for root in job.consent.list_roots() if locate_history(root).exists())
-    projects = [job.open_project(os.fsencode(root)) for root in roots]
+    roots = (root for root in consent.list_roots() if locate_history(root).exists())
+    projects = [open_project(os.fsencode(root)) for root in roots]
     sizes = (int(project.history.get(_SIZE_TOPIC) or 0) for project in projects)
     held = []
     for results in map(HeldResults, projects):
-        results.complete_tokens(partial(_find_token, job.link))
+        results.complete_tokens(partial(_find_token, link))
         held += [x for x in results.list_all() if x.counts and results.is_own(x)]
     holder = max(held, key=lambda record: record.held_ns).seller if held else ""
-    return Ties(job.consent.list_sellers(), max(sizes, default=0), holder, predecessors_seller)
+    return Ties(consent.list_sellers(), max(sizes, default=0), holder, predecessors_seller)
 
 
 def note_size(history: History, size: int) -> None:

@@ -7,8 +7,7 @@ from contextlib import closing, suppress
 from econode.environments.conda_solving import describe_tools
 from econode.environments.program_packages import Toolchain, read_home_version
 from econode.errors import Error
-from econode.exec.display import YES
-from econode.exec.job import OpenJob
+from econode.exec.display import YES, Display
 from econode.exec.place.candidates import Candidate
 from econode.folders.consent import Consent
 from econode.folders.history import History
@@ -20,10 +19,15 @@ _TOPIC = "toolchains"
 
 
 def offer_toolchain(
-    job: OpenJob, toolchain: Toolchain, program: str, candidate: Candidate
+    display: Display,
+    consent: Consent,
+    is_confirmed: bool,
+    toolchain: Toolchain,
+    program: str,
+    candidate: Candidate,
 ) -> list[str]:
     """Return the values for `--with`. Raises Problem if none exists, or the user does not agree."""
-    consent, display, seller = job.consent, job.display, candidate.seller.name
+    seller = candidate.seller.name
     home_version = read_home_version(toolchain, os.fsdecode(consent.widest_root))
     try:
         specs, version = _choose_version(toolchain, home_version, candidate.target)
@@ -39,7 +43,7 @@ def offer_toolchain(
         line += f" (with {', '.join(toolchain.companions)})"
     key = toolchain.package.encode()
     with closing(History(os.fsdecode(consent.project), consent.token)) as history:
-        if job.options.is_confirmed or history.get(_TOPIC, key) is not None:
+        if is_confirmed or history.get(_TOPIC, key) is not None:
             display.print_status_once(f"{line}, so that goes along")
             return specs
         if display.can_ask():

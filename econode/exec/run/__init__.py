@@ -1,1 +1,1 @@
-"""Stage 4: orders the command, and passes on its input and output until it has an `Outcome`."""
+"""Stage 4: uploads and orders the command, and passes on its streams until it has an `Ending`."""

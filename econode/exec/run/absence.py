@@ -3,16 +3,20 @@
 from collections.abc import Callable, Sequence
 
 from econode.exec import routes
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
+from econode.exec.link import Link
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.candidates import make_advice
 from econode.folders.baseline import note_unfetched
+from econode.folders.consent import Consent
 from econode.problem import Problem
 from econode.text.quantities import DAY_MS, format_count
 
 
 def arrange_absence(
-    job: OpenJob,
+    options: Options,
+    link: Link,
+    consent: Consent,
     payloads: Sequence[SellerPayload],
     may_be_off: bool,
     send_rest: Callable[[], bool] | None = None,
@@ -21,13 +25,13 @@ def arrange_absence(
 
     `send_rest` returns once the job needs this machine no more; False if it has ended.
     """
-    link, display, short_id = job.link, job.display, job.short_id
+    display, short_id = link.display, link.short_id
     history = payloads[0].shipment.project.history
     note_unfetched(history, short_id)
-    make_advice(job.consent, [payload.candidate for payload in payloads]).save(history, short_id)
+    make_advice(consent, [payload.candidate for payload in payloads]).save(history, short_id)
     try:
         cover = _describe_cover(link.call(routes.COVER, prefix=link.job).lasts_ms)
-        if job.options.budget is not None:
+        if options.budget is not None:
             cover += ", within its budget"
     except Problem as problem:  # the job goes on, so the user needs its id
         cover = f"its cover could not be arranged ({problem.detail}), so it may be frozen"

@@ -13,8 +13,6 @@ from functools import partial
 
 import msgspec
 
-from econode.exec.display import shorten
-from econode.exec.job import OpenJob
 from econode.exec.run.early_download import EarlyDownload
 from econode.exec.run.purchase import Purchase
 from econode.exec.run.remote_command import CommandForgotten, RemoteCommand
@@ -38,12 +36,18 @@ class Ending(msgspec.Struct, frozen=True):
     problem: Problem | None
 
 
-def attend(job: OpenJob, purchase: Purchase, early: EarlyDownload) -> Ending | None:
-    """None if the user has interrupted the command, and no outcome has come. Raises Problem."""
-    display = job.display
+def attend(
+    purchase: Purchase, early: EarlyDownload, report_abandoned: Callable[[str], None]
+) -> Ending | None:
+    """None if the user has interrupted the command, and no outcome has come. Raises Problem.
+
+    `report_abandoned` gets the reason before a command is given up.
+    """
     command, order = purchase.command, purchase.order
-    forwarder = _InputForwarder(job, command)
-    note_begun = partial(note_unfetched, purchase.payload.shipment.project.history, job.short_id)
+    link = command.seller.link
+    display = link.display
+    forwarder = _InputForwarder(command, report_abandoned)
+    note_begun = partial(note_unfetched, purchase.payload.shipment.project.history, link.short_id)
     tail = bytearray()
 
     def close_output(stream: int) -> None:
@@ -68,19 +72,19 @@ def attend(job: OpenJob, purchase: Purchase, early: EarlyDownload) -> Ending | N
             note_begun()
         if order.idle_s:  # only now is its seller final, and knows of it
             command.poll(None)
-            display.announce_attended(job.link.job)
+            display.announce_attended(link.job)
         compile_patterns()  # the seller is starting the container meanwhile
         outcome = _attend_terminal(command, follow) if order.has_terminal else follow()
     except Problem as problem:
         if forwarder.interrupts:
             return None
-        job.report_abandoned(problem.detail)
+        report_abandoned(problem.detail)
         if problem.type != "seller-failed" or isinstance(problem, CommandForgotten):
             raise
-        remedy = f"if it had begun, its files may still come: econode job fetch {job.short_id}"
+        remedy = f"if it had begun, its files may still come: econode job fetch {link.short_id}"
         raise problem.reword(remedy=remedy) from None
     except OSError as error:
-        job.report_abandoned(str(error))
+        report_abandoned(str(error))
         raise
     finally:
         forwarder.is_over.set()
@@ -100,8 +104,8 @@ class _InputForwarder:
     so the main thread finds that problem once it sees the cancellation.
     """
 
-    def __init__(self, job: OpenJob, command: RemoteCommand) -> None:
-        self._job = job
+    def __init__(self, command: RemoteCommand, report_abandoned: Callable[[str], None]) -> None:
+        self._report_abandoned = report_abandoned
         self._command = command
         self.is_over = threading.Event()
         self.interrupts = 0
@@ -113,7 +117,7 @@ class _InputForwarder:
         except Problem as problem:
             self.problem = problem
             if not self.interrupts:
-                self._job.report_abandoned(problem.detail)
+                self._report_abandoned(problem.detail)
             self._command.cancel()
 
     def on_interrupt(self, *_: object) -> None:
@@ -156,7 +160,7 @@ def _attend_terminal(
             TerminalSession(stream, link.display).run()
         except KeyboardInterrupt:  # the line may be down, so nothing waits for the files
             with suppress(OSError):  # the terminal may be gone, too
-                fetch = f"econode job fetch {shorten(link.job)}"
+                fetch = f"econode job fetch {link.short_id}"
                 link.display.print_status(f"that ends the command; to get its files: {fetch}")
             raise
     return outcome.result()

@@ -6,7 +6,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
 from econode.exec.pack import includes
 from econode.exec.pack.environment import Environment
 from econode.exec.pack.payload import SellerPayload
@@ -16,7 +16,7 @@ from econode.formats.commands.messages import Order
 
 
 def order_payload(
-    job: OpenJob,
+    options: Options,
     payload: SellerPayload,
     argv: Sequence[str],
     variables: Mapping[str, str],
@@ -24,15 +24,15 @@ def order_payload(
 ) -> Order:
     """Like `make_order`. It changes nothing, so the threads of a sweep need no lock."""
     candidate = payload.candidate
-    site = _read_site(job, payload, argv)
-    job_id = bytes.fromhex(job.link.job)
-    fields["is_detached"] = job.options.is_detached
+    site = _read_site(options, payload, argv)
+    job_id = bytes.fromhex(candidate.seller.link.job)
+    fields["is_detached"] = options.is_detached
     return make_order(
-        job.options, job_id, candidate.bid, candidate.terms, site, argv, variables, **fields
+        options, job_id, candidate.bid, candidate.terms, site, argv, variables, **fields
     )
 
 
-def _read_site(job: OpenJob, payload: SellerPayload, argv: Sequence[str]) -> Site:
+def _read_site(options: Options, payload: SellerPayload, argv: Sequence[str]) -> Site:
     shipment, packed = payload.shipment, payload.environment
     environment = replace(
         packed,
@@ -40,20 +40,18 @@ def _read_site(job: OpenJob, payload: SellerPayload, argv: Sequence[str]) -> Sit
         mounts=includes.list_mounts(shipment) + packed.mounts,
     )
     if shipment.scan.dependencies:
-        environment = _add_renv(job, payload, argv, environment)
+        environment = _add_renv(payload, argv, environment)
     return Site(
         shipment.scope.root,
         environment,
-        _choose_zone(packed, job.options.variables),
+        _choose_zone(packed, options.variables),
         shipment.baseline.terms.working_folder,
         shipment.find_git_programs(),
         UMASK & 0o077,
     )
 
 
-def _add_renv(
-    job: OpenJob, payload: SellerPayload, argv: Sequence[str], environment: Environment
-) -> Environment:
+def _add_renv(payload: SellerPayload, argv: Sequence[str], environment: Environment) -> Environment:
     from econode.exec.pack import renv_library  # most projects never need it
 
     libraries = renv_library.list_libraries(payload.shipment)
@@ -63,7 +61,8 @@ def _add_renv(
         if starts_r:
             entry_point += tuple(map(os.fsdecode, renv_library.make_guard(libraries)))
         else:
-            job.display.print_status_once(renv_library.describe_risk(libraries))
+            display = payload.candidate.seller.link.display
+            display.print_status_once(renv_library.describe_risk(libraries))
     variables = {**environment.variables, **renv_library.list_variables(libraries)}
     return replace(environment, variables=variables, entry_point=entry_point)
 

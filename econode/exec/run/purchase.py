@@ -1,14 +1,12 @@
-"""Sends a single command's payload to its seller, and buys the run."""
+"""Buys a single command's run, and says where it runs, at which price, and why there."""
 
 import os
-from contextlib import suppress
 
 import msgspec
 
-from econode.exec import transfer
 from econode.exec.describe.option import Interface
-from econode.exec.job import OpenJob
-from econode.exec.pack.packer import Packer
+from econode.exec.describe.options import Options
+from econode.exec.link import Link
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.auction import Ranking
 from econode.exec.place.candidates import Candidate
@@ -16,24 +14,15 @@ from econode.exec.run import standard_input
 from econode.exec.run.orders import borrows_cores, count_cores_to_buy
 from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.upload import Upload
 from econode.folders.baseline import note_attendant, note_mcp_job
-from econode.folders.project import FileChanged
 from econode.formats.commands.messages import Order
 from econode.machine.machine_size import count_cores
 from econode.schemas.commands import CommandBid
 from econode.text.quantities import format_count
 from econode.text.wording import Text, flag, join
 
-_SCANS_MAX = 3
 _CLEARLY_BIGGER = 2
-
-
-class Upload(msgspec.Struct, frozen=True):
-    """A payload at its seller, with the recipes of its two manifests."""
-
-    payload: SellerPayload
-    manifest: bytes
-    included: bytes
 
 
 class Purchase(msgspec.Struct, frozen=True):
@@ -42,54 +31,33 @@ class Purchase(msgspec.Struct, frozen=True):
     command: RemoteCommand
 
 
-def upload(job: OpenJob, packer: Packer, payload: SellerPayload) -> Upload:
-    """A file may change between the scan and its upload. The project is then scanned again."""
-    for _ in range(_SCANS_MAX - 1):
-        with suppress(FileChanged):
-            return _try_upload(job, packer, payload)
-        payload = packer.rescan(payload)
-    return _try_upload(job, packer, payload)
-
-
-def _try_upload(job: OpenJob, packer: Packer, payload: SellerPayload) -> Upload:
-    shipment, seller = payload.shipment, payload.candidate.seller
-    included = packer.upload_surroundings(payload, seller)
-    history = shipment.project.history
-    source = shipment.open_unhashed_chunks
-    entries, root = shipment.entries.values(), shipment.scope.root
-    manifest = transfer.upload(seller, entries, source, job.display, history, root)
-    return Upload(payload, manifest, included)
-
-
-def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
+def buy(options: Options, link: Link, sent: Upload, follows: bool) -> Purchase:
     """The baseline is saved first, so `econode job fetch` works even if this process is killed."""
-    options = job.options
     shipment, candidate = sent.payload.shipment, sent.payload.candidate
-    has_input = not options.has_terminal and standard_input.has_input(job)
-    order = order_upload(job, sent, has_input, follows)
-    shipment.baseline.save(shipment.project.history, job.short_id)
+    has_input = not options.has_terminal and standard_input.has_input(options, link.display)
+    order = order_upload(options, link, sent, has_input, follows)
+    shipment.baseline.save(shipment.project.history, link.short_id)
     if not options.is_detached:
-        note_attendant(shipment.project.history, job.short_id)
+        note_attendant(shipment.project.history, link.short_id)
     if options.interface is Interface.MCP:
-        note_mcp_job(shipment.project.history, job.short_id)
+        note_mcp_job(shipment.project.history, link.short_id)
     if order.idle_s:
         from econode.folders.workspace_files import note_workspace
 
-        note_workspace(shipment, job.short_id)
+        note_workspace(shipment, link.short_id)
     command = RemoteCommand(candidate.seller)
     command.buy(order, count_cores_to_buy(options, candidate.bid), options)
-    job.display.forward_signals(command.send_signal)
+    link.display.forward_signals(command.send_signal)
     if not (options.is_detached or order.idle_s):
-        job.display.announce_attended(job.link.job)
+        link.display.announce_attended(link.job)
     return Purchase(sent.payload, order, command)
 
 
 def order_upload(
-    job: OpenJob, sent: Upload, has_input: bool = False, follows: bool = False
+    options: Options, link: Link, sent: Upload, has_input: bool = False, follows: bool = False
 ) -> Order:
     """The order of a single command, with this process's streams."""
-    options = job.options
-    terminals = [] if options.is_detached else job.display.terminals
+    terminals = [] if options.is_detached else link.display.terminals
     variables = {}
     columns = rows = 0
     if terminals:
@@ -101,7 +69,7 @@ def order_upload(
         rows, columns = read_size() or (0, 0)
         variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
     return order_payload(
-        job,
+        options,
         sent.payload,
         options.argv,
         variables,
@@ -115,19 +83,19 @@ def order_upload(
     )
 
 
-def announce_award(job: OpenJob, ranking: Ranking, winner: Candidate, starts_later: bool) -> None:
-    options = job.options
+def announce_award(
+    options: Options, link: Link, ranking: Ranking, winner: Candidate, starts_later: bool
+) -> None:
     bid, name = winner.bid, winner.seller.name
     cores = count_cores_to_buy(options, bid)
     where = f"will run at {name}, which is busy," if bid.wait_s else f"runs at {name}"
     where = f"will run at {name}" if starts_later else where
     terms = _describe_terms(bid, cores, borrows_cores(options), starts_later)
-    parts = [f"job {job.short_id} {where} " + terms, ranking.explain_win(bid)]
+    parts = [f"job {link.short_id} {where} " + terms, ranking.explain_win(bid)]
     is_intended = options.on is not None or winner.terms.gpus
     if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
         parts.append(f"this machine has {own_cores} cores, and may be quicker than {name}")
-    job.display.print_status(join("; ", [*parts, winner.describe_limits(options)]))
-    job.note_award(ranking, bid)
+    link.display.print_status(join("; ", [*parts, winner.describe_limits(options)]))
 
 
 def _describe_terms(bid: CommandBid, cores: int, borrows: bool, starts_later: bool = False) -> Text:

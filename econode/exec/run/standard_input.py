@@ -7,7 +7,8 @@ import threading
 import time
 from contextlib import suppress
 
-from econode.exec.job import OpenJob
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
 from econode.exec.run.remote_command import RemoteCommand
 from econode.formats.commands.messages import BATCH_BYTES, Done, Input
 
@@ -15,18 +16,18 @@ _PIPE_SECONDS = 1.0
 _GATHER_SECONDS = 0.002
 
 
-def has_input(job: OpenJob) -> bool:
+def has_input(options: Options, display: Display) -> bool:
     status = os.fstat(0)
     if os.path.samestat(status, os.stat(os.devnull)):
         return False
-    if not job.options.is_detached or stat.S_ISREG(status.st_mode):
+    if not options.is_detached or stat.S_ISREG(status.st_mode):
         return True
     if stat.S_ISCHR(status.st_mode):
         return False
     # A script's own input is often a pipe that stays open and silent.
     is_ready = _wait_for_input(_PIPE_SECONDS)
     if not is_ready:
-        job.display.print_status("standard input is silent, so the detached command gets none")
+        display.print_status("standard input is silent, so the detached command gets none")
     return is_ready
 
 

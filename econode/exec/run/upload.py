@@ -1,29 +1,117 @@
-"""Sends new files to their seller while the scan still reads others.
-
-It never slows the scan: what the line cannot take at once is left to `transfer.upload`. That also
-finds whatever has not arrived, and reports any failure.
-"""
+"""Sends a job's files to its sellers, and begins with that while the scan still reads them."""
 
 import threading
 from collections import deque
 from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import partial
 from itertools import compress
 from queue import SimpleQueue
+from typing import TYPE_CHECKING
 
+import msgspec
+
+from econode.exec import transfer
+from econode.exec.describe.options import Options
+from econode.exec.display import Display
 from econode.exec.link import Seller
-from econode.exec.transfer import compress_all
+from econode.exec.pack.environment import SystemFiles
+from econode.exec.pack.payload import SellerPayload
 from econode.formats.commands import messages
 from econode.formats.commands.manifest import Entry, encode_manifest
-from econode.formats.commands.messages import BATCH_BYTES, Chunks, Done, Expect, Lacking
+from econode.formats.commands.messages import BATCH_BYTES, Chunks, Done, Expect, Forget, Lacking
 from econode.problem import Problem
+
+if TYPE_CHECKING:
+    from econode.exec.pack.system_supply import Supplier
 
 _WAITING_BATCHES_MAX = 4
 _QUESTIONS_AT_ONCE = 4
 _BYTES_PER_ITEM = 128
 """The overhead counted for each key and file, so that tiny files also fill a batch."""
 _RECIPE_BYTES_MAX = 64 << 10
+
+
+class Upload(msgspec.Struct, frozen=True):
+    """A payload at its seller, with the recipes of its two manifests."""
+
+    payload: SellerPayload
+    manifest: bytes
+    included: bytes
+
+
+class Uploader:
+    """The uploads of one job. Methods raise Problem or OSError.
+
+    They raise FileChanged if a file has changed since the scan.
+    """
+
+    def __init__(self, options: Options, display: Display) -> None:
+        self._options = options
+        self._display = display
+        self._early: EarlyUpload | None = None
+        self.suppliers: dict[str, Supplier] = {}
+        """One for each seller that gets files on demand."""
+
+    def close(self) -> None:
+        self.stop_supplying()
+        if self._early is not None:
+            self._early.abandon()
+
+    def begin_early(
+        self, seller: Seller, root: bytes, on_start: Callable[[], object]
+    ) -> "EarlyUpload":
+        self._early = EarlyUpload(seller, root, on_start)
+        return self._early
+
+    def await_early(self) -> None:
+        if self._early is not None:
+            self._early.wait()
+            self._early = None
+
+    def upload(self, payload: SellerPayload) -> Upload:
+        """Send all of a single command's payload."""
+        shipment, seller = payload.shipment, payload.candidate.seller
+        included = self.upload_surroundings(payload, seller)
+        history = shipment.project.history
+        source = shipment.open_unhashed_chunks
+        entries, root = shipment.entries.values(), shipment.scope.root
+        manifest = transfer.upload(seller, entries, source, self._display, history, root)
+        return Upload(payload, manifest, included)
+
+    def upload_surroundings(
+        self, payload: SellerPayload, seller: Seller, host: Seller | None = None
+    ) -> bytes:
+        """Clear the seller's cache if asked, and send the included files. Returns their recipe.
+
+        With a `host`, that gets the files in the seller's place.
+        """
+        self.await_early()
+        shipment, environment = payload.shipment, payload.environment
+        if self._options.has_fresh_cache:
+            seller.ask(Forget(shipment.scope.root, is_cache_only=True), Done)
+        included = [*shipment.scan.list_included(), *environment.entries.values()]
+        source = partial(shipment.open_included_chunks, further_locations=environment.locations)
+        recipe = transfer.upload(host or seller, included, source, self._display)
+        if environment.system_files is not None:
+            self._send_system(seller, environment.system_files)
+        return recipe
+
+    def _send_system(self, seller: Seller, files: SystemFiles) -> None:
+        """Send the whole copy, or begin to supply files on demand. The seller has the listings."""
+        from econode.exec.pack import system_supply  # slow to import
+
+        if files.whole_copy_reason:
+            system_supply.send_whole_copy(seller, files, self._display)
+        elif seller.peer not in self.suppliers:
+            self.suppliers[seller.peer] = system_supply.Supplier(seller, files.parts, self._display)
+            self.suppliers[seller.peer].start()
+
+    def stop_supplying(self) -> None:
+        """End the sellers' access to a system or image, since their runs are over."""
+        while self.suppliers:
+            self.suppliers.popitem()[1].stop()
 
 
 @dataclass
@@ -34,7 +122,10 @@ class _Batch:
 
 
 class EarlyUpload:
-    """A `scanning.Recipient`. It calls `on_start` before the first byte leaves.
+    """Sends new files as a `scanning.Recipient`. It calls `on_start` before the first byte leaves.
+
+    It never slows the scan: what the line cannot take at once is left to `transfer.upload`. That
+    also finds whatever has not arrived, and reports any failure.
 
     Less than a batch is never sent, since a small change goes with its offer in one round trip.
     """
@@ -92,8 +183,9 @@ class EarlyUpload:
         self._waiting.put(None)
 
     def _send(self) -> None:
+        requests = transfer.compress_all(self._list_lacking())
         with suppress(Problem):
-            deque(self._seller.ask_all(compress_all(self._list_lacking()), Done), maxlen=0)
+            deque(self._seller.ask_all(requests, Done), maxlen=0)
 
     def _list_lacking(self) -> Iterator[Chunks]:
         asked = deque[_Batch]()

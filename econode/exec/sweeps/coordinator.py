@@ -106,8 +106,8 @@ class SweepCoordinator:
     def __init__(self, packed: PackedSweep) -> None:
         self._packed = packed
         self._sweep = sweep = packed.sweep
-        self._link = sweep.job.link
-        self._display = sweep.job.display
+        self._link = sweep.link
+        self._display = sweep.link.display
         self.items = sorted(sweep.pending, key=lambda item: item not in packed.home_only)
         self.failures: dict[Item, Text] = {
             item: _NOT_SENT if item in packed.home_only else "no machine could run it"
@@ -120,7 +120,7 @@ class SweepCoordinator:
         project = packed.shipment.project
         self._prefix = project.prefix
         self._recorder = Recorder(
-            sweep.resume_log, sweep.job.short_id, project, sweep.list_skipped_keys()
+            sweep.resume_log, sweep.link.short_id, project, sweep.list_skipped_keys()
         )
         self.workers: list[SweepWorker] = []
         self.expected = 0

@@ -11,16 +11,16 @@ from dataclasses import dataclass
 
 from econode.exec import routes, transfer
 from econode.exec.inputs.inherited import describe_source
-from econode.exec.pack.packer import Packer
 from econode.exec.place.candidates import Candidate, announce_limits
-from econode.exec.place.placer import Placer
 from econode.exec.place.refusals import explain_no_seller
+from econode.exec.preparation import JobPreparer
 from econode.exec.routes import CANCEL
 from econode.exec.run.absence import arrange_absence
 from econode.exec.run.remote_command import (
     CONNECT_TIMEOUT_SECONDS,
     RemoteCommand,
 )
+from econode.exec.run.upload import Uploader
 from econode.exec.sweeps.division import find_path
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.resume_log import Item
@@ -67,10 +67,10 @@ class _Share:
 class _Shares:
     """The sellers that are left for a sweep, by PeerId, and why the others are not."""
 
-    def __init__(self, sweep: Sweep, placer: Placer) -> None:
+    def __init__(self, sweep: Sweep, preparer: JobPreparer) -> None:
         self._sweep = sweep
         self.by_peer: dict[str, _Share] = {}
-        candidates, self._problems = sweep.place(placer)
+        candidates, self._problems = sweep.place(preparer)
         for candidate in candidates:
             seller = candidate.seller.with_timeout(CONNECT_TIMEOUT_SECONDS)
             with self.drop_on_failure(seller.peer):
@@ -94,7 +94,7 @@ class _Shares:
         if not self.by_peer:
             raise explain_no_seller(self._problems, self._sweep.program)
         for problem in self._problems:
-            self._sweep.job.display.print_status_once(problem.texts.detail)
+            self._sweep.link.display.print_status_once(problem.texts.detail)
         count = len(self._sweep.pending)
         if (room := sum(share.room for share in self.by_peer.values())) < count:
             detail = f"the partners' queues take {room:,} more of your commands"
@@ -112,53 +112,53 @@ def _explain_unsent(item: Item, shipment: Shipment) -> Problem:
     return Problem("invalid-request", cause, where=_EACH, remedy=remedy)
 
 
-def detach_sweep(sweep: Sweep, placer: Placer, packer: Packer) -> int:
+def detach_sweep(sweep: Sweep, preparer: JobPreparer) -> int:
     """Returns the exit code. Raises Problem or OSError."""
-    job = sweep.job
+    link = sweep.link
     if not (sweep.pending or sweep.source):
-        job.report(done=len(sweep.items), failed=0, closed=True)
-        job.display.print_status("all inputs have succeeded before")
+        sweep.status.report(done=len(sweep.items), failed=0, closed=True)
+        link.display.print_status("all inputs have succeeded before")
         sweep.finish_without_runs()
-        job.display.note_state(0)
-        job.display.announce_detached(job.link.job)
+        link.display.note_state(0)
+        link.display.announce_detached(link.job)
         return 0
     if (count := len(sweep.pending)) > SWEEP_INPUTS_MAX:
         detail = f"expected at most {SWEEP_INPUTS_MAX:,} inputs with " + flag("--detach")
         remedy = "give each run several inputs, or leave out " + flag("--detach")
         raise Problem("invalid-request", detail + f", got {count:,}", where=_EACH, remedy=remedy)
     interrupt_on_termination()
-    shares = _Shares(sweep, placer)
-    packed = sweep.pack(packer, [share.candidate for share in shares.by_peer.values()], False)
+    shares = _Shares(sweep, preparer)
+    packed = sweep.pack(preparer, [share.candidate for share in shares.by_peer.values()], False)
     if unsent := next((item for item in sweep.pending if item in packed.home_only), None):
         raise _explain_unsent(unsent, packed.shipment)
     packed.announce_hidden_inputs()
-    may_be_off = _Detacher(packed, packer, shares).run()
+    may_be_off = _Detacher(packed, preparer.uploader, shares).run()
     try:
         sweep.take_over_followers()
     except (Problem, OSError) as error:  # the job runs, so the user needs its id
-        job.display.print_status(f"the jobs after the resumed one still wait for that: {error}")
-    arrange_absence(job, packed.packed_job.payloads, may_be_off)
+        link.display.print_status(f"the jobs after the resumed one still wait for that: {error}")
+    arrange_absence(sweep.options, link, sweep.consent, packed.payloads, may_be_off)
     return 0
 
 
 class _Detacher:
     """Methods raise Problem or OSError."""
 
-    def __init__(self, packed: PackedSweep, packer: Packer, shares: _Shares) -> None:
+    def __init__(self, packed: PackedSweep, uploader: Uploader, shares: _Shares) -> None:
         self._packed = packed
-        self._packer = packer
+        self._uploader = uploader
         self._sweep = packed.sweep
-        self._job = packed.sweep.job
-        self._display = self._job.display
+        self._link = packed.sweep.link
+        self._display = self._link.display
         self._shipment = packed.shipment
-        self._payloads = {payload.candidate.peer: payload for payload in packed.packed_job.payloads}
+        self._payloads = {payload.candidate.peer: payload for payload in packed.payloads}
         self._items = packed.sweep.pending
         self._sellers = shares
         self._shares = shares.by_peer
         self._recipes: dict[Item, bytes] = {}
         source = self._sweep.source
         self._source = source and describe_source(
-            self._job.options, self._shipment.scope, self._sweep.entry_point
+            self._sweep.options, self._shipment.scope, self._sweep.entry_point
         )
         # Otherwise the arrays must stay open, and only the node can start them.
         self._expects_same_inputs = (
@@ -168,7 +168,7 @@ class _Detacher:
 
     def run(self) -> bool:
         """Hand the inputs over. Returns whether this machine may be off."""
-        sweep, typed = self._sweep, self._job.consent.typed
+        sweep, typed = self._sweep, self._sweep.consent.typed
         chain = None
         if sweep.chain is not None:
             chain = sweep.chain.plan(self._shipment, typed, self._source, self._expects_same_inputs)
@@ -179,11 +179,11 @@ class _Detacher:
         except BaseException:  # the arrays would otherwise outlive this command
             if any(share.is_bought for share in self._shares.values()):
                 with suppress(Problem):  # the first error is the one to report
-                    self._job.link.call(CANCEL, prefix=self._job.link.job)
+                    self._link.call(CANCEL, prefix=self._link.job)
             raise
 
     def _save_notes(self) -> None:
-        job, division = self._job, self._packed.division
+        link, division = self._link, self._packed.division
         baseline = self._shipment.baseline
         notes = SweepNotes(
             os.getcwdb(),
@@ -195,8 +195,8 @@ class _Detacher:
             skipped=self._sweep.list_skipped_keys(),
             source=self._source,
         )
-        baseline.save(self._shipment.project.history, job.short_id)
-        notes.save(self._shipment.project.history, job.short_id)
+        baseline.save(self._shipment.project.history, link.short_id)
+        notes.save(self._shipment.project.history, link.short_id)
 
     def _note_input(self, item: Item) -> NotedInput:
         own = [entry.path for entry in self._list_own(item)]
@@ -258,7 +258,7 @@ class _Detacher:
     def _upload(self, share: _Share, items: list[Item]) -> None:
         seller = share.command.seller
         source = self._shipment.open_chunks
-        share.included = self._packer.upload_surroundings(self._payloads[seller.peer], seller)
+        share.included = self._uploader.upload_surroundings(self._payloads[seller.peer], seller)
         common = self._packed.division.common.values()
         share.common = transfer.upload(seller, common, source, self._display)
         own = {entry for item in items for entry in self._list_own(item)}
@@ -276,7 +276,7 @@ class _Detacher:
 
     def _hand_over(self, planned: tuple[SweepInput, ...]) -> None:
         """Give the node the plan, and wait until the sellers have stored every input."""
-        link = self._job.link
+        link = self._link
         arrays = tuple(
             SweepArray(peer, x.command.run, tuple({x.common, x.included, *x.own_manifests}))
             for peer, x in self._shares.items()
@@ -286,12 +286,12 @@ class _Detacher:
             self._sweep.cores,
             arrays,
             planned,
-            self._job.options.may_retry,
+            self._sweep.options.may_retry,
             awaits_inputs=bool(self._source) and not self._expects_same_inputs,
         )
         shown = link.call(routes.BEGIN_SWEEP, plan, prefix=link.job)
         self._sweep.begin()
-        self._sweep.resume_log.note_detached(link.job, name_source(self._job.options))
+        self._sweep.resume_log.note_detached(link.job, name_source(self._sweep.options))
         while shown.moving:
             left = format_count(len(shown.moving), "input")
             self._display.show_progress(f"waiting until the partners have {left} more")
@@ -309,5 +309,5 @@ class _Detacher:
             price = f"each for {rate:,.0f} credits an hour" if rate else "for free"
             count = format_count(len(part.inputs), "input") if planned else "inputs"
             where = f"{count} at {share.command.seller.name}"
-            self._display.print_status(f"job {self._job.short_id} runs {where}, {price}")
-            announce_limits(self._job, share.candidate)
+            self._display.print_status(f"job {self._link.short_id} runs {where}, {price}")
+            announce_limits(self._sweep.options, share.candidate)

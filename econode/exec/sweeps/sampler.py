@@ -42,11 +42,11 @@ class Sampler:
         recruiter: Recruiter,
     ) -> None:
         self._packed = packed
-        self._job = packed.sweep.job
+        self._sweep = sweep = packed.sweep
         self._coordinator = coordinator
         self._home = home
         self._recruiter = recruiter
-        self._checks = Checks(self._job, recruiter)
+        self._checks = Checks(sweep.options, sweep.link, sweep.consent.token, recruiter)
         self._records = Records(random.SystemRandom())
         self._lock = threading.Lock()
         self._confirmed: set[str] = set()
@@ -61,11 +61,11 @@ class Sampler:
         refuse_held_results(self._packed.shipment, counts_missing=False)
         with open_scratch() as folder:
             task = self._make_task(self._packed.sweep.items[0], (), folder)
-            for payload in self._packed.packed_job.payloads:
+            for payload in self._packed.payloads:
                 first = self._recruiter.make_witness(task, payload)
                 second = self._recruiter.recruit(task, [first])
                 if isinstance(second, Message):
-                    raise refuse_unchecked(self._job.display, second)
+                    raise refuse_unchecked(self._sweep.link.display, second)
 
     def draws(self, peer: str) -> bool:
         with self._lock:
@@ -110,11 +110,11 @@ class Sampler:
                 file.seek(0)
                 file.truncate()
             result = collect_result(command, outcome, saved)
-            runner = Runner(self._job.link, outcome.run_ms / 1_000)
+            runner = Runner(self._sweep.link, outcome.run_ms / 1_000)
             with self._checks.decide(task, runner, {first: result}) as verdict:
                 self._note(verdict, payload.candidate.peer)
                 if verdict.finding not in (Finding.AGREE, Finding.AGREE_IN_PART):
-                    self._job.display.print_status(f"{item.text}: {describe(verdict)}")
+                    self._sweep.link.display.print_status(f"{item.text}: {describe(verdict)}")
                 with self._coordinator.stop_if_undelivered(item):
                     report = self._checks.deliver(task, verdict, str(item.number))
                 if verdict.winner is None:
@@ -135,7 +135,7 @@ class Sampler:
                 self._records.note_passed(peer, shortest_ms / 1_000)
 
     def print_summary(self) -> None:
-        display = self._job.display
+        display = self._sweep.link.display
         if display.summary.check is None:
             display.print_status("nothing was checked, since no partner has delivered a result")
             return
@@ -150,4 +150,4 @@ class Sampler:
         if self._disputed and check["checks"] < self._results:
             line += "; the unchecked results of a partner that has differed may be wrong, too"
         display.print_status(line)
-        self._job.add_note(line)
+        self._sweep.status.add_note(line)

@@ -11,7 +11,7 @@ from econode.exec import transfer
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.place.auction import Ties
 from econode.exec.place.candidates import announce_limits
-from econode.exec.place.placer import Placer
+from econode.exec.preparation import JobPreparer
 from econode.exec.sweeps.coordinator import SweepWorker
 from econode.exec.sweeps.seller_workers import (
     Crew,
@@ -29,13 +29,13 @@ _REJOIN_SECONDS = 15.0
 
 
 class Scout:
-    def __init__(self, crew: Crew, placer: Placer) -> None:
+    def __init__(self, crew: Crew, preparer: JobPreparer) -> None:
         self._crew = crew
-        self._placer = placer
+        self._preparer = preparer
         self._packed = crew.packed
         self._coordinator = crew.coordinator
-        self._job = crew.packed.sweep.job
-        self._display = self._job.display
+        self._sweep = crew.packed.sweep
+        self._display = self._sweep.link.display
         self.workers: dict[str, SellerWorker] = {}
         """The newest worker of each seller."""
         self._opening: set[str] = set()
@@ -43,7 +43,7 @@ class Scout:
         self._next_try_s: dict[str, float] = {}
 
     def start(self) -> None:
-        for payload in self._packed.packed_job.payloads:
+        for payload in self._packed.payloads:
             self._take_try(payload.candidate.peer)
             self._begin_opening(payload, is_late=False)
         self._coordinator.spawn(self._scout)
@@ -52,7 +52,7 @@ class Scout:
         while not self._coordinator.is_over.wait(_SCOUT_SECONDS):
             bids = []
             with suppress(Problem):  # the node restarts, or the partner of --on has paused
-                ranking = self._job.auction.rank(Ties(self._job.consent.list_sellers()))
+                ranking = self._preparer.auction.rank(Ties(self._sweep.consent.list_sellers()))
                 bids = [bid for bid in ranking.bids if not bid.obstacle]
             for bid in bids:
                 try:
@@ -74,11 +74,11 @@ class Scout:
             return
         if (worker := self.workers.get(bid.peer)) and worker.duties.is_open:
             return
-        packer, packed_job = self._crew.packer, self._packed.packed_job
-        if not (self._take_try(bid.peer) and packer.may_join(packed_job, bid.peer)):
+        preparer, packed_job = self._preparer, self._packed.packed_job
+        if not (self._take_try(bid.peer) and preparer.may_join(packed_job, bid.peer)):
             return
-        candidate = self._placer.check(bid, self._packed.sweep.program)
-        payload = packer.admit(packed_job, candidate)
+        candidate = preparer.placer.check(bid, self._sweep.program)
+        payload = preparer.admit(packed_job, candidate)
         self._display.print_status(f"{candidate.seller.name} joins the job")
         if self._crew.home.shares_real_folder:
             line = "its runs get only the files that " + flag("--dry-run") + " lists"
@@ -92,7 +92,7 @@ class Scout:
 
     def _open(self, payload: SellerPayload, is_late: bool) -> SweepWorker | None:
         candidate = payload.candidate
-        announce_limits(self._job, candidate)
+        announce_limits(self._sweep.options, candidate)
         try:
             worker = SellerWorker(self._crew, payload, self._send_files(payload, is_late))
             self.workers[candidate.peer] = worker
@@ -106,7 +106,7 @@ class Scout:
 
     def _send_files(self, payload: SellerPayload, is_late: bool) -> SentFiles:
         seller = payload.candidate.seller
-        included = self._crew.packer.upload_surroundings(payload, seller)
+        included = self._crew.uploader.upload_surroundings(payload, seller)
         common = dict(self._packed.division.common)
         while True:
             try:

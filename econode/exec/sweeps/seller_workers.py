@@ -12,9 +12,9 @@ import msgspec
 
 from econode.exec import transfer
 from econode.exec.link import Seller
-from econode.exec.pack.packer import Packer
 from econode.exec.pack.payload import SellerPayload
 from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.upload import Uploader
 from econode.exec.sweeps.coordinator import (
     LocalWorker,
     Output,
@@ -57,7 +57,7 @@ class Crew:
     """The parts of an attended sweep that all its sellers share."""
 
     packed: PackedSweep
-    packer: Packer
+    uploader: Uploader
     coordinator: SweepCoordinator
     home: LocalWorker
     sampler: "Sampler | None"
@@ -110,7 +110,7 @@ class SellerWorker(SweepWorker):
 
     def _send_again_if_suspect(self, seller: Seller) -> None:
         if self.duties.is_suspect:  # it may have lost the files
-            self._crew.packer.upload_surroundings(self._payload, seller)
+            self._crew.uploader.upload_surroundings(self._payload, seller)
             transfer.upload(seller, self._files.common, self._crew.home.open_chunks, None)
 
     def _show_wait(self, progress: Progress) -> None:
@@ -138,7 +138,7 @@ class SellerWorker(SweepWorker):
         with self._transfers, self._coordinator.stop_if_undelivered(item):
             seller = command.seller
             run = Run(
-                self._sweep.job.short_id,
+                self._sweep.link.short_id,
                 seller.peer,
                 seller.is_trusted(),
                 baseline,

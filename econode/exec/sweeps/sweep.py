@@ -6,24 +6,24 @@ Every run starts from the same files, in a copy of its own. `division` says whic
 import os
 import signal
 import time
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import replace
 
 from econode.exec import routes
 from econode.exec.chains.chain import pass_followers
 from econode.exec.chains.predecessor import fetch_earlier, resolve_after
 from econode.exec.deliver.earlier_command import find_root
+from econode.exec.describe.options import Options
 from econode.exec.describe.variables import Variables, read_terms
 from econode.exec.inputs.confinement import read_checked
 from econode.exec.inputs.inherited import describe_source, encode_command, may_inherit
 from econode.exec.inputs.placeholders import fill_placeholders
 from econode.exec.inputs.sources import Input
-from econode.exec.job import OpenJob
-from econode.exec.pack.packer import Packer
+from econode.exec.job import JobStatus
+from econode.exec.link import Link
 from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.candidates import Candidate
-from econode.exec.place.placer import Placer
-from econode.exec.place.ties import read_ties
+from econode.exec.preparation import JobPreparer
 from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import CONNECT_TIMEOUT_SECONDS, RemoteCommand
 from econode.exec.sweeps.division import Division, find_path
@@ -37,6 +37,7 @@ from econode.exec.sweeps.resumption import (
 )
 from econode.exec.sweeps.run_records import Planner, RunPlan, SweepStart
 from econode.folders.baseline import NO_RUNS, Baseline
+from econode.folders.consent import Consent
 from econode.folders.history import EMPTY_TOPIC
 from econode.folders.inheriting import list_followers
 from econode.folders.project import Project
@@ -68,47 +69,57 @@ class Sweep:
     """
 
     def __init__(
-        self, job: OpenJob, given: Sequence[Input] | None, entry_point: Sequence[str] = ()
+        self,
+        options: Options,
+        link: Link,
+        consent: Consent,
+        status: JobStatus,
+        open_project: Callable[[bytes], Project],
+        given: Sequence[Input] | None,
+        entry_point: Sequence[str] = (),
     ) -> None:
-        self.job = job
+        self.options = options
+        self.link = link
+        self.consent = consent
+        self.status = status
+        self._open_project = open_project
         self.entry_point = entry_point
-        options = job.options
         self.cores = options.cores or 1
-        self.chain = resolve_after(job)
+        self.chain = resolve_after(options, link, status, open_project)
         self.items = self._read_items(given)
         texts = (item.text for item in self.items)
-        self.variables = Variables(read_terms(options, job.consent), options.argv, texts)
+        self.variables = Variables(read_terms(options, consent), options.argv, texts)
         # A run with another value of a variable is another command, which `--resume` repeats.
         valued = replace(options, variables={**self.variables.named, **options.variables})
-        self.resume_topic = name_topic(valued, job.consent.token)
+        self.resume_topic = name_topic(valued, consent.token)
         self.resume_log = ResumeLog(os.getcwdb(), self.resume_topic)
         self._earlier = list_earlier(
             self.resume_log, name_source(options), self.items, self._open_earlier
         )
         if options.resumes and self._fetch_earlier():  # that has fetched their predecessors, too
-            self.chain = resolve_after(job)
+            self.chain = resolve_after(options, link, status, open_project)
             self.items = self._read_items(given)
         self.program = self.fill_command(self.items[0])[0][0] if self.items else options.argv[0]
         for item in self.items if entry_point else ():  # no run may start before a refusal
             self.fill_command(item)
         self.pending = self._list_pending()
         if given is None and self.items:
-            job.note_total(len(self.items))
+            status.note_total(len(self.items))
 
     def close(self) -> None:
         self.resume_log.close()
 
     @property
     def source(self) -> InputSource | None:
-        scope = self.job.consent.make_scope(self.job.consent.proposed)
-        if self.chain is None or not may_inherit(self.job.options, scope):
+        scope = self.consent.make_scope(self.consent.proposed)
+        if self.chain is None or not may_inherit(self.options, scope):
             return None
-        return describe_source(self.job.options, scope, self.entry_point)
+        return describe_source(self.options, scope, self.entry_point)
 
     def _read_items(self, given: Sequence[Input] | None) -> list[Item]:
         try:
             return make_items(
-                read_checked(self.job.options, self.job.consent, self.job.display)
+                read_checked(self.options, self.consent, self.link.display)
                 if given is None
                 else given
             )
@@ -118,21 +129,25 @@ class Sweep:
             raise
 
     def _list_pending(self) -> list[Item]:
-        job = self.job
-        if not job.options.resumes:
+        if not self.options.resumes:
             return self.items
         if self.chain is not None and (self.source is not None or self.chain.has_unfetched()):
             line = " skips nothing, since the jobs before this one may change any input's files"
-            job.display.print_status(flag("--resume") + line)
+            self.link.display.print_status(flag("--resume") + line)
             return self.items
-        answers = self.variables.read_answers(job.consent.list_sellers())
+        answers = self.variables.read_answers(self.consent.list_sellers())
         declined = {name for name, is_agreed in answers.items() if not is_agreed}
         skips = find_skips(
-            self.resume_log, job.options, self.items, self.fill_command, job.open_project, declined
+            self.resume_log,
+            self.options,
+            self.items,
+            self.fill_command,
+            self._open_project,
+            declined,
         )
-        settle_edits(skips, self.resume_log, job.options, job.display)
+        settle_edits(skips, self.resume_log, self.options, self.link.display)
         for remark in skips.describe(os.getcwdb()):
-            job.display.print_status(remark)
+            self.link.display.print_status(remark)
         return [item for item in self.items if item not in skips.items]
 
     def list_skipped_keys(self) -> list[bytes]:
@@ -141,7 +156,7 @@ class Sweep:
 
     def has_partners_inputs(self) -> bool:
         """Whether the jobs that this one follows may have written its inputs, or their names."""
-        options = self.job.options
+        options = self.options
         if not (options.after and name_source(options)):
             return False
         paths = (
@@ -149,8 +164,8 @@ class Sweep:
             if os.path.isfile(name_source(options))
             else [os.fsencode(x.text) for x in self.items]
         )
-        roots = map(os.fsencode, self.job.consent.list_roots())
-        projects = map(self.job.open_project, roots)
+        roots = map(os.fsencode, self.consent.list_roots())
+        projects = map(self._open_project, roots)
         delivered = {
             project.prefix + path
             for project in projects
@@ -163,10 +178,10 @@ class Sweep:
     # --- earlier jobs -----------------------------------------------------------------------------
 
     def _open_earlier(self, job: str) -> Project | None:
-        link = self.job.link
+        link = self.link
         try:
             link.call(routes.SWEEP, prefix=job)
-            return self.job.open_project(os.fsencode(find_root(link, job)))
+            return self._open_project(os.fsencode(find_root(link, job)))
         except Problem as problem:
             if problem.type == "not-found":
                 return None
@@ -174,7 +189,7 @@ class Sweep:
 
     def _fetch_earlier(self) -> bool:
         """Deliver the results of detached tries, since only delivered inputs are skipped."""
-        link = self.job.link
+        link = self.link
         unfetched = [each for each in self._earlier if not each.is_fetched]
         for each in unfetched:
             if link.call(routes.SHOW, prefix=each.id).state != "running":
@@ -190,7 +205,7 @@ class Sweep:
     def begin(self) -> None:
         """Drop the records that this job replaces. Call this once its runs can start."""
         self.resume_log.forget_runs([item.key for item in self.pending])
-        if not self.job.options.resumes:
+        if not self.options.resumes:
             self.resume_log.forget_jobs(
                 [each.id for each in self._earlier if each.has_same_source or self._covers(each)]
             )
@@ -201,55 +216,54 @@ class Sweep:
     def take_over_followers(self) -> None:
         """Call this once the job is detached, or has succeeded."""
         records = self.resume_log.read_runs()
-        for each in self._earlier if self.job.options.resumes else ():
+        for each in self._earlier if self.options.resumes else ():
             if not (left_out := each.list_left_out(self.items, records)):
-                pass_followers(self.job.link, each.project, each.short_id, self.job.short_id)
+                pass_followers(self.link, each.project, each.short_id, self.link.short_id)
             elif list_followers(each.project.history, each.short_id):
                 count = format_count(len(left_out), "failed input")
                 line = f"the jobs after job {each.short_id} still wait"
-                self.job.display.print_status(f"{line}, since this sweep lacks {count} of that")
+                self.link.display.print_status(f"{line}, since this sweep lacks {count} of that")
 
     def finish_without_runs(self) -> None:
         """Let other jobs follow this one, which has nothing left to run."""
-        consent = self.job.consent
+        consent = self.consent
         root = consent.find_scope(consent.list_sellers()).root
-        NO_RUNS.save(self.job.open_project(root).history, self.job.short_id)
+        NO_RUNS.save(self._open_project(root).history, self.link.short_id)
         self.take_over_followers()
 
     # --- the stages -------------------------------------------------------------------------------
 
     def fill_command(self, item: Item) -> tuple[list[str], dict[str, str]]:
-        argv = self.job.options.argv
+        argv = self.options.argv
         return fill_placeholders(argv, item.text, item.number, item.columns, self.entry_point)
 
     def encode_command(self, item: Item) -> tuple[tuple[bytes, ...], dict[bytes, bytes]]:
-        return encode_command(*self.fill_command(item), self.job.options.variables)
+        return encode_command(*self.fill_command(item), self.options.variables)
 
     def count_slots(self, bid: CommandBid, cores: int) -> int:
         """The inputs that run at once on so many of a seller's cores."""
-        slots_by_memory = bid.memory_bytes // (self.job.options.memory_bytes or 1)
+        slots_by_memory = bid.memory_bytes // (self.options.memory_bytes or 1)
         count = SWEEP_INPUTS_MAX if self.source else len(self.items)
         return min(cores // self.cores, slots_by_memory or 1, count)
 
-    def place(self, placer: Placer) -> tuple[list[Candidate], list[Problem]]:
+    def place(self, preparer: JobPreparer) -> tuple[list[Candidate], list[Problem]]:
         """The sellers that can run the command, and why the others cannot."""
         candidates = []
         problems = []
-        ties = read_ties(self.job, self.chain.find_seller() if self.chain else "")
-        for bid in self.job.rank_bids(ties).bids:
+        for bid in preparer.rank_bids(self.chain.find_seller() if self.chain else "").bids:
             try:
-                candidates.append(placer.check(bid, self.program))
+                candidates.append(preparer.placer.check(bid, self.program))
             except Problem as problem:
                 problems.append(problem)
         return candidates, problems
 
     def pack(
-        self, packer: Packer, candidates: Sequence[Candidate], runs_here: bool
+        self, preparer: JobPreparer, candidates: Sequence[Candidate], runs_here: bool
     ) -> "PackedSweep":
         chained_jobs = [*(self.chain.predecessors if self.chain else ())]
-        for each in self._earlier if self.job.options.resumes else ():
+        for each in self._earlier if self.options.resumes else ():
             chained_jobs += list_followers(each.project.history, each.short_id)
-        return PackedSweep(self, packer.pack(candidates, runs_here, chained_jobs, self.variables))
+        return PackedSweep(self, preparer.pack(candidates, runs_here, chained_jobs, self.variables))
 
 
 class PackedSweep:
@@ -261,8 +275,9 @@ class PackedSweep:
     def __init__(self, sweep: Sweep, packed_job: PackedJob) -> None:
         self.sweep = sweep
         self.packed_job = packed_job
+        self.payloads = packed_job.payloads
         self.shipment = shipment = packed_job.shipment
-        options = sweep.job.options
+        options = sweep.options
         paths = {item: find_path(shipment, item.text) for item in sweep.items}
         self._paths = {item: x if x in shipment.entries else b"" for item, x in paths.items()}
         self.home_only = {x for x in sweep.pending if not self._paths[x] and self._stays_here(x)}
@@ -284,7 +299,7 @@ class PackedSweep:
     def describe_start(self) -> SweepStart:
         """Without its listing."""
         scope = self.shipment.scope
-        is_checked = self.sweep.job.options.is_checked
+        is_checked = self.sweep.options.is_checked
         unsent = frozenset(self.sweep.variables.named.keys() - self.packed_job.variables.keys())
         return SweepStart(scope, {}, self._planner.list_data(), is_checked, [], unsent)
 
@@ -310,15 +325,15 @@ class PackedSweep:
         if self.division.hides_inputs:
             line = "a run does not get the other inputs, since they are many or large; "
             remedy = flag("--all-inputs") + " sends them to every run"
-            self.sweep.job.display.print_status_once(line + remedy)
+            self.sweep.link.display.print_status_once(line + remedy)
 
     def buy_array(
         self, array: RemoteCommand, payload: SellerPayload, common: bytes, included: bytes
     ) -> None:
         sweep = self.sweep
-        options = sweep.job.options
+        options = sweep.options
         order = order_payload(
-            sweep.job,
+            options,
             payload,
             options.argv,
             {},

@@ -13,6 +13,7 @@ from econode.exec.chains.chain import continue_followers
 from econode.exec.chains.predecessor import resolve_after
 from econode.exec.describe.options import Options
 from econode.exec.inputs.inherited import list_commands
+from econode.exec.pack.payload import PackedJob
 from econode.exec.sweeps.notes import NotedInput, SweepNotes
 from econode.exec.sweeps.results import SweepFetch
 from econode.exec.sweeps.resume_log import name_topic
@@ -123,26 +124,20 @@ class Desk:
     # --- the commands -----------------------------------------------------------------------------
 
     def submit(self, order, after, avoided):
-        self.job = f"j{len(self.jobs)}"
+        self.job = self.short_id = f"j{len(self.jobs)}"
         seller = SELLERS[avoided == SELLERS[0]]
         command = None if order.each else SimpleNamespace(seller=seller)
         job = self.jobs[self.job] = Job(self.job, seller, command, commands=[(order.argv, {})])
         given = {"each": order.each, "has_columns": order.has_columns, "resumes": order.resumes}
         given["after_edit"] = order.after_edit if order.resumes else None
-        opened = SimpleNamespace(
-            options=Options(argv=order.argv, is_detached=True, after=after, **given),
-            consent=Consent(bytes(self.folder), []),
-            link=self,
-            display=self.display,
-            short_id=job.id,
-            open_project=self.trip.open_project,
-            note_total=lambda _: None,
-        )
+        options = Options(argv=order.argv, is_detached=True, after=after, **given)
+        consent = Consent(bytes(self.folder), [])
+        status, open_project = SimpleNamespace(note_total=lambda _: None), self.trip.open_project
         if order.each:
-            with closing(Sweep(opened, None)) as sweep:
+            with closing(Sweep(options, self, consent, status, open_project, None)) as sweep:
                 self.detach(job, sweep)
         else:
-            chain = resolve_after(opened)
+            chain = resolve_after(options, self, status, open_project)
             shipment = self.send(job)
             if chain:
                 chain.plan(shipment, []).announce()
@@ -155,7 +150,7 @@ class Desk:
         return self.trip.job.shipment
 
     def detach(self, job, sweep):
-        options = sweep.job.options
+        options = sweep.options
         job.commands = list(map(sweep.encode_command, sweep.pending))
         if not (sweep.pending or sweep.source):
             job.state, job.detached = "done", False
@@ -163,7 +158,7 @@ class Desk:
             sweep.finish_without_runs()
             return
         shipment = self.send(job)
-        packed = PackedSweep(sweep, SimpleNamespace(shipment=shipment, variables={}))
+        packed = PackedSweep(sweep, PackedJob(shipment, []))
         if sweep.chain:
             sweep.chain.plan(shipment, [], sweep.source).announce()
         inputs = [

@@ -9,7 +9,6 @@ from types import SimpleNamespace
 import pytest
 
 from econode.environments.program_packages import suggest_option
-from econode.exec.describe.options import Options
 from econode.exec.place import toolchains
 from econode.exec.place.refusals import explain_lack
 from econode.exec.run.purchase import _describe_terms
@@ -85,8 +84,7 @@ def test_an_offered_compiler_has_homes_version(tmp_path, programs, monkeypatch):
     screen = Screen()
     screen.answer = "y"
     consent = Consent(bytes(tmp_path))
-    job = SimpleNamespace(options=Options(argv=["cc"]), consent=consent, display=screen)
     bob = SimpleNamespace(seller=SimpleNamespace(name="bob"), target=None)
-    specs = toolchains.offer_toolchain(job, compiler, "cc", bob)
+    specs = toolchains.offer_toolchain(screen, consent, False, compiler, "cc", bob)
     assert specs == ["c-compiler", "gcc=12.2.0"]
     assert "gcc 12.2.0, as at home" in screen.read()

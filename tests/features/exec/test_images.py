@@ -8,7 +8,6 @@ import shutil
 import subprocess
 import tarfile
 from contextlib import closing
-from types import SimpleNamespace
 
 import pytest
 import zstandard
@@ -235,8 +234,9 @@ def test_each_image_and_each_seller_needs_its_own_yes(tmp_path):
         (screen := Screen()).answer = answer
         (consent := Consent(bytes(tmp_path / "project"))).token = token
         with open_packer(image, screen) as packer:
-            job = SimpleNamespace(options=packer._options, consent=consent, display=screen)
-            settle_image(job, packer, {seller: seller}, "")
+            settle_image(
+                screen, consent, packer._options.is_confirmed, packer, {seller: seller}, ""
+            )
             assert name_extra(packer) in consent.find_scope([seller]).extras
         return len(screen.questions)
 

@@ -320,8 +320,7 @@ def test_the_question_comes_before_any_large_file_is_read(tmp_path, monkeypatch)
 
 def test_a_packages_module_goes_despite_a_weak_match_and_stops_the_run_for_a_key(tmp_path):
     def pack(*files):
-        job = SimpleNamespace(options=Options(argv=[]), display=screen)
-        environment = _pack_site(job, str(tmp_path), list(files))
+        environment = _pack_site(Options(argv=[]), screen, str(tmp_path), list(files))
         return [os.path.basename(path).decode() for path in environment.locations]
 
     screen = SimpleNamespace(print_status_once=print)

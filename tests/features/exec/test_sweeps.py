@@ -14,8 +14,7 @@ import pytest
 
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.describe.options import Options
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.payload import PackedJob
+from econode.exec.pack.approval import Approver
 from econode.folders import history as history_module
 from econode.folders.baseline import note_unfetched
 from econode.folders.consent import Consent
@@ -264,11 +263,9 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
     with closing(Project(str(folder))) as project:
         project.history.put("sellers", {b"agreed": b"", b"less": b""})
         shipment = pack(project, consent.make_scope([hidden]), None)
-        placer = SimpleNamespace(system=SimpleNamespace(is_agreed=lambda _: False, is_likely=bool))
+        link, system = SimpleNamespace(display=None), SimpleNamespace(is_agreed=lambda _: False)
         for is_typed, expected in ((None, ["agreed"]), (True, [])):
-            job = SimpleNamespace(
-                options=Options(argv=[], system=is_typed), consent=consent, display=None
-            )
-            packer = Packer(job, placer)
+            options = Options(argv=[], system=is_typed)
+            approver = Approver(options, link, consent, None, None, system, None)
             peers = "agreed", "new", "less"
-            assert [x for x in peers if packer.may_join(PackedJob(shipment, []), x)] == expected
+            assert [x for x in peers if approver.is_agreed(shipment, x)] == expected

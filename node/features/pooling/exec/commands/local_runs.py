@@ -51,7 +51,7 @@ def _list_own_variables() -> dict[str, str]:
 
 
 def count_slots(sweep: Sweep) -> int:
-    options = sweep.job.options
+    options = sweep.options
     # This machine may have other versions of the programs that --with or --image brings.
     may_run_here = options.on is None and not (options.tools or options.image)
     if not (may_run_here and shutil.which(sweep.program)):
@@ -68,18 +68,16 @@ class LocalRuns(LocalWorker):
         super().__init__(packed.shipment)
         self._packed = packed
         self._coordinator = coordinator
-        self._job = packed.sweep.job
-        self._options = self._job.options
-        self._display = self._job.display
+        self._link = packed.sweep.link
+        self._options = packed.sweep.options
+        self._display = self._link.display
         self._cleanup = cleanup
         self._snapshot: Snapshot | None = None
         self._processes: set[subprocess.Popen[bytes]] = set()
         self._own_variables = _list_own_variables() | list_cache_variables(self._shipment)
         self._own_variables |= packed.packed_job.variables
         self._activate_environment()
-        self.slots = self._take_snapshot(
-            count_slots(packed.sweep), bool(packed.packed_job.payloads)
-        )
+        self.slots = self._take_snapshot(count_slots(packed.sweep), bool(packed.payloads))
         self._idle_copies = queue.SimpleQueue[PrivateCopy]()
         for number in range(self.slots if self._snapshot else 0):
             assert self._snapshot is not None
@@ -165,7 +163,7 @@ class LocalRuns(LocalWorker):
         changes = copy.collect()  # also after a limit, so that the next run finds a clean copy
         if outcome.exit_code is None:
             return outcome
-        run = Run(self._job.short_id, "", True, self._packed.make_baseline(item), str(item.number))
+        run = Run(self._link.short_id, "", True, self._packed.make_baseline(item), str(item.number))
         delivery = Delivery(self._shipment.project, run)
         with self._coordinator.stop_if_undelivered(item):
             delivery.deliver(changes, copy.download)
