@@ -47,6 +47,13 @@ ECONODE_ORDER = (
 """Folders and modules of `econode/`: each may import those before it. A module that is named here
 ranks apart from the rest of its folder."""
 STAGES = ("describe", "place", "pack", "run", "deliver")
+EXEC_SHARED = ("display", "link", "path_names", "routes", "transfer")
+"""The only modules of `econode/exec` outside the stages that a stage may import."""
+STAGE_DRIVERS = (
+    *("place.auction.Auction", "place.placer.Placer"),
+    *("pack.approval.Approver", "pack.packer.Packer"),
+)
+"""The classes that do a stage's work. Only the leaders of a job call them from outside."""
 FLAGS = {name for each in list_offered(Interface.CLI).values() for name in each.name.split("/")}
 ONLY_COMMAND_LINE = ("options.py", "docker_line.py")
 """The files of `econode/exec` that declare flags, or write for the command line alone."""
@@ -245,12 +252,25 @@ def check_econode_order(path: PurePosixPath, text: str) -> list[str]:
 
 
 def check_stages(path: PurePosixPath, text: str) -> list[str]:
-    """A stage of `econode/exec` imports no later one."""
-    if path.parts[:2] != ("econode", "exec") or path.parts[2] not in STAGES:
+    """A stage of `econode/exec` imports only shared modules, and earlier stages without their
+    drivers. `checks` imports nothing of `sweeps`."""
+    if path.parts[:2] != ("econode", "exec"):
         return []
-    later = tuple(f"econode.exec.{x}." for x in STAGES[STAGES.index(path.parts[2]) + 1 :])
-    imports = _imports(_parse(text))
-    return [f"{path}:{line}: imports {name}" for line, name in imports if name.startswith(later)]
+    return [
+        f"{path}:{line}: imports {name}"
+        for line, name in _imports(_parse(text))
+        if name.startswith("econode.exec.")
+        and not _may_import_in_exec(path.parts[2], name.removeprefix("econode.exec."))
+    ]
+
+
+def _may_import_in_exec(folder: str, name: str) -> bool:
+    imported = name.partition(".")[0]
+    if folder not in STAGES:
+        return (folder, imported) != ("checks", "sweeps")
+    if imported in STAGES[: STAGES.index(folder)]:
+        return not any(name in (driver, driver.rpartition(".")[0]) for driver in STAGE_DRIVERS)
+    return imported in (folder, *EXEC_SHARED)
 
 
 def check_own_fields(path: PurePosixPath, text: str) -> list[str]:
