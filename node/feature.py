@@ -17,7 +17,7 @@ from node.ledger.operations import has_gap
 from node.place import NodeContext, Place
 from node.routes.route import Route
 from node.service_set import ServiceSet
-from protocols.economy.model import compute_task_id
+from protocols.economy.task_model import compute_task_id
 
 _NONCES_SEARCHED = 65_536
 

@@ -17,8 +17,8 @@ from node.consensus.listeners import Woken
 from node.logger.lines import about
 from node.monitoring.evidence import Docket
 from node.place import NodeContext, Place, open_place
+from protocols.economy.committee_model import Formed
 from protocols.economy.members.committees import derive_founding
-from protocols.economy.model import Formed
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.step import Executed
 

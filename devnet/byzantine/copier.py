@@ -12,8 +12,9 @@ from dataclasses import dataclass
 from node.agents.agent import Agent
 from node.cli import main
 from protocols.agents.plan import Failure, Outcome, Outcomes, Output, Planner
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import WorkCommitment
+from protocols.economy.task_model import Task
 
 Run = Callable[[Agent, Duty], Awaitable[tuple[Outcome, bool]]]
 Seal = Callable[[Planner, Duty, Outcomes], WorkCommitment | None]

@@ -29,7 +29,6 @@ from protocols.agents.strategies import Cost, cost_plus
 from protocols.ask.choice import Request
 from protocols.ask.rules import STAKES
 from protocols.committee import Committee
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import (
     AnyBody,
     Offer,
@@ -41,6 +40,7 @@ from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
 from protocols.votes.answers import read_output
 

@@ -28,7 +28,7 @@ from devnet.experiments.population import (
     make_key,
 )
 from identity.errors import EconodeError
-from protocols.economy.model import TaskView
+from protocols.economy.views import TaskView
 
 Attack = Literal["none", "wash", "slander", "whitewash"]
 

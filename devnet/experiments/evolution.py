@@ -41,10 +41,11 @@ from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
 from protocols.agents.shunning import add_avoided
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.semantics import SUPPORTED
+from protocols.economy.task_model import Task
 from protocols.named_rules import get_rules
 
 BUDGET = 200

@@ -18,7 +18,6 @@ from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
 from protocols.agents.plan import Failure, Output, Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
-from protocols.economy.model import TaskView
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
     RECEIPT_KIND,
@@ -32,6 +31,7 @@ from protocols.economy.operations.operation import (
 )
 from protocols.economy.operations.receipts import check_receipt
 from protocols.economy.state import EconomyState
+from protocols.economy.views import TaskView
 from protocols.genesis import (
     Allotment,
     Genesis,

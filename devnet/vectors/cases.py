@@ -21,7 +21,7 @@ from protocols.archive import CertificateBytes, StatementBytes
 from protocols.auction import commit_reveal
 from protocols.auction.mechanisms import Award, Bid, award_forward, award_reverse
 from protocols.economy.auction_model import compute_auction_id
-from protocols.economy.model import compute_task_id
+from protocols.economy.task_model import compute_task_id
 from protocols.messages import QUORUM_MAX, VIEW_CHANGE_BYTES_MAX
 
 CASE_BYTES_MAX = 1 << 20

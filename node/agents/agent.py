@@ -57,7 +57,7 @@ from protocols.agents.plan import (
 )
 from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
 from protocols.economy.tasks.strikes import drop_struck
 from protocols.step import Executed

@@ -7,11 +7,11 @@ deposit.
 """
 
 from node.place import Place
-from protocols.economy.model import Task
 from protocols.economy.operations.auctions import CommitAuctionBid
 from protocols.economy.operations.operation import CommitBids, CommitWork
 from protocols.economy.operations.variables import CommitReport
 from protocols.economy.operations.votes import SealAnswers
+from protocols.economy.task_model import Task
 
 _COMMITS = (CommitBids, CommitWork, SealAnswers, CommitAuctionBid, CommitReport)
 

@@ -23,9 +23,10 @@ from node.work.closeness import find_difference
 from node.work.patience import compute_left_s
 from protocols.agents.spot import Finding, choose_item_to_prove
 from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.economy.sampling import Check, is_contradiction
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.tolerance import list_pending_checks
 
 _TRANSFER_TIME_DIVISOR = 3

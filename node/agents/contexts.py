@@ -19,7 +19,8 @@ from node.place import Place
 from node.services.files import FileReplicator, Files
 from node.work.context import NO_FILE, NO_TASK, RunContext
 from node.work.patience import may_report_failure
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
+from protocols.economy.task_model import Task
 
 
 def make_context(place: Place, duty: Duty) -> RunContext:

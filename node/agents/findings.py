@@ -41,7 +41,7 @@ from protocols.agents.plan import (
     Output,
     list_judging,
 )
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.tasks import Heartbeat
 from protocols.economy.state import EconomyState

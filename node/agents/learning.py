@@ -22,7 +22,7 @@ from node.agents.offers import Offers
 from node.consensus.listeners import Woken
 from node.place import Place
 from protocols.bounded import put_newest
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 from protocols.step import Executed
 
 REVISION_INTERVAL_MS = 10_000

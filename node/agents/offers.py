@@ -41,8 +41,8 @@ from node.work.health import is_port_closed
 from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.economy.checking import WAYS
-from protocols.economy.model import Task
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.forecast.learner import Learner
 from protocols.genesis import PPM
 

@@ -24,7 +24,7 @@ from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Reason, convert_failure
 from protocols.agents.packs import encode_pack_output
 from protocols.agents.plan import Output, Planner
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 
 NOT_A_PACK = "InvalidPack"
 """The rejection code for an input that is not a pack with the task's number of items."""

@@ -19,7 +19,7 @@ from node.agents.pack_runs import find_committed_pack
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
 from protocols.agents.plan import Output, Planner, Rejection
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 
 _REJECTION_BYTES = 512
 """An upper bound on the size of an encoded rejection; larger blobs are not searched."""

@@ -23,7 +23,7 @@ from node.work.patience import (
     repeat,
 )
 from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 
 logger = logging.getLogger("econode.agent")
 

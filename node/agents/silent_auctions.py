@@ -9,8 +9,8 @@ inventory back for a second bid phase. The phase still ends as soon as all have 
 import trio
 
 from protocols.economy.books import Books
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import Inventory
+from protocols.economy.task_model import Task
 
 
 class SilentAuctions:

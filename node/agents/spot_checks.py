@@ -42,7 +42,8 @@ from node.work.executor import Failed
 from protocols.agents.packs import list_leaves
 from protocols.agents.plan import Failure, Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.spot import make_claimed_leaf
 
 logger = logging.getLogger("econode.agent")

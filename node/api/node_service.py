@@ -32,7 +32,7 @@ from node.replication.blob_store import BlobError, StoreFull
 from node.schemas import service
 from node.services.orders import order
 from node.services.proofs import ProofService
-from protocols.economy.model import Formed, Proposal
+from protocols.economy.committee_model import Formed, Proposal
 from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
 from protocols.genesis import compute_formed_id
 

@@ -28,7 +28,6 @@ from protocols.economy.cells.rules import (
 )
 from protocols.economy.market_model import compute_variable_id, find_right
 from protocols.economy.members.fees import ANSWERS
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
@@ -51,6 +50,7 @@ from protocols.economy.operations.polls import NAMED_MAX, NameDelegate, OpenPoll
 from protocols.economy.operations.seats import Volunteer
 from protocols.economy.operations.variables import OpenVariable
 from protocols.economy.polls import rules as polls
+from protocols.economy.task_model import compute_task_id
 from protocols.economy.task_terms import compute_escrow
 
 

@@ -22,7 +22,6 @@ from node.logger.lines import about
 from node.place import Place
 from node.schemas.facts import name_account
 from protocols.committee import Committee
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import (
     CommitBids,
     CommitWork,
@@ -34,6 +33,7 @@ from protocols.economy.operations.operation import (
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.tasks import GiveKeys, Heartbeat, RevealScores
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.economy.task_model import compute_task_id
 from protocols.pbft.pool import Request
 from protocols.step import Certified, Executed, Transferred
 

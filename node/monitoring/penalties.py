@@ -28,7 +28,7 @@ from node.replication.blob_store import BlobAbsent, BlobError, StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.text.differences import format_differing_excerpts, format_digest
 from node.work.executor import Failed, Reason
-from protocols.economy.model import Strike
+from protocols.economy.seller_model import Strike
 from protocols.economy.tasks.strikes import STRIKE_MS
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.step import Executed

@@ -18,7 +18,7 @@ from crdt.tasks import ENDED_STATES, TaskRow, fold_task
 from identity.keys import compute_peer_id
 from node.place import NodeContext, Place
 from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.step import Certified, Executed, Transferred
 
 NS_PER_MS = 1_000_000

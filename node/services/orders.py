@@ -22,8 +22,8 @@ from node.services.trading import (
     find_refusal,
     may_lack_own_operations,
 )
-from protocols.economy.model import Refused
 from protocols.economy.operations.operation import AnyBody, Transfer
+from protocols.economy.refused import Refused
 
 RESTORED_WAIT_SECONDS = 25.0
 

@@ -30,8 +30,8 @@ from node.services.deliveries import Deliveries
 from node.services.files import Files
 from protocols.blob_messages import BlobOffer
 from protocols.bounded import put_newest
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import OpenTasks
+from protocols.economy.task_model import Task
 from protocols.pbft.pool import Request
 from protocols.step import Executed, Transferred
 

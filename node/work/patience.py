@@ -10,7 +10,7 @@ from math import inf
 import trio
 
 from node.consensus.driver import read_clock_ms
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.state import EconomyState
 
 PAUSE_SECONDS_MIN = 0.5

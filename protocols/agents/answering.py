@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from crdt.facts import OfferedCapability
 from protocols.committee import Committee
 from protocols.economy.checking import WAYS
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.votes import SealedAnswers
 from protocols.economy.state import EconomyState
 from protocols.votes.sealing import compute_vote_commitment, hide

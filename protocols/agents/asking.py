@@ -7,10 +7,10 @@ asks for more voters while the majority is not sure enough.
 
 from collections.abc import Callable, Iterable
 
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.votes import VOTES_MAX, AskedVoters, AskVoters
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.votes import count_room, get_place
 from protocols.votes.answers import InvalidAnswers, unpack
 from protocols.votes.fold import Vote, compute_weight, count_votes

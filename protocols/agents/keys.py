@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskTerms
 from protocols.economy import task_terms
-from protocols.economy.model import COMMIT_STAGES
 from protocols.economy.operations.operation import Operation
 from protocols.economy.operations.tasks import GiveKeys
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import COMMIT_STAGES
 
 
 @dataclass(frozen=True, slots=True)

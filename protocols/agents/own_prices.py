@@ -13,7 +13,7 @@ from dataclasses import dataclass
 
 from crdt.facts.auctions import BundleBid
 from protocols.agents.strategies import PASS, Chance, Decision, View
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 
 EXACT_PRICE_MAX = 10_000
 """Bids for one input are exact up to this price. Higher ones keep four significant digits."""

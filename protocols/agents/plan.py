@@ -50,8 +50,7 @@ from protocols.auction.commit_reveal import (
     compute_work_commitment,
 )
 from protocols.committee import Committee
-from protocols.economy.duties import make_duty
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty, make_duty
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
     AnyBody,
@@ -80,6 +79,7 @@ from protocols.economy.operations.votes import (
     SealAnswers,
 )
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.spot import list_disputes
 from protocols.economy.tasks.strikes import drop_struck, is_struck
 from protocols.economy.tasks.verification import NO_FILE

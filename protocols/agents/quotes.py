@@ -23,8 +23,8 @@ from identity.schema import U63_MAX
 from protocols.agents import leases
 from protocols.agents.keys import compute_key_fees
 from protocols.agents.strategies import Cost, compute_ask, flatten_cost
+from protocols.economy.amounts import compute_share
 from protocols.economy.checking import WAYS, read_checking
-from protocols.economy.model import compute_share
 from protocols.economy.sampling import compute_spot_fine
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms

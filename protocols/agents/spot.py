@@ -20,7 +20,6 @@ from crdt.log import compute_path, compute_root
 from econode.formats.pack_format import LEFT_OUT
 from protocols.economy import sampling
 from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Task, get_result
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.samples import (
     OPENINGS_MAX,
@@ -30,6 +29,7 @@ from protocols.economy.operations.samples import (
     SampleOpening,
 )
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.task_model import Task, get_result
 from protocols.economy.tasks.packs import summarize_leaves
 from protocols.economy.tasks.spot import list_disputes, make_claimed_leaf
 from protocols.genesis import PPM

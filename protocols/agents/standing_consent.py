@@ -12,8 +12,8 @@ from crdt.facts import COMMON
 from crdt.facts.amendments import Amendment
 from protocols.economy.books import Books
 from protocols.economy.members.amendments import CONSENTS_MAX, check_consent, list_pending_consents
-from protocols.economy.model import Refused
 from protocols.economy.operations.amendments import ConsentAmendment
+from protocols.economy.refused import Refused
 
 DAY_MS = 86_400_000
 

@@ -27,7 +27,7 @@ from econode.formats.fuel import INCLUDED_S
 from econode.formats.pack_format import compute_item_bytes
 from econode.selling.pricing import JobToPrice
 from identity.schema import U63_MAX
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.task_terms import compute_time_price
 from protocols.genesis import PPM
 

@@ -16,9 +16,9 @@ from crdt.facts import TaskTerms, Verification
 from crdt.facts.votes import VoteTerms
 from protocols.agents.check_choices import STAGES, Choice, list_choices
 from protocols.agents.quotes import Quote
+from protocols.economy.amounts import compute_share
 from protocols.economy.checking import WAYS, read_checking
 from protocols.economy.market_model import Market
-from protocols.economy.model import compute_share
 from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.economy.sampling import WORKERS_DRAWN
 from protocols.economy.state import EconomyState

@@ -14,7 +14,7 @@ from msgspec import UnsetType
 from crdt.facts.resources import Amounts, Needs, is_within
 from crdt.facts.tasks import SLOTS_MAX
 from econode.formats.pack_format import compute_item_bytes
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import BLOB_BYTES_MAX
 from protocols.genesis import Parameters
 

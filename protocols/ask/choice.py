@@ -28,7 +28,7 @@ from protocols.agents.strategies import Cost
 from protocols.agents.task_plan import estimate_award_price, find_check_fee
 from protocols.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
 from protocols.ask.rules import Rule, Stakes
-from protocols.economy.model import Refused
+from protocols.economy.refused import Refused
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import (
     check_terms,

@@ -23,10 +23,10 @@ from protocols.briefs.content import (
     list_parties,
 )
 from protocols.briefs.messages import Kind, Subscribed, WantBriefs, split
-from protocols.economy.model import Stage
 from protocols.economy.operations.tasks import Heartbeat
 from protocols.economy.state import EconomyState
 from protocols.economy.statefile import dump_task
+from protocols.economy.task_model import Stage
 from protocols.pbft.pool import Request
 from protocols.step import Send
 

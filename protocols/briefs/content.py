@@ -14,9 +14,10 @@ from identity import schema
 from identity.schema import U63, Amount, Digest, Key, TimeMs
 from protocols.economy.amendment_model import Allowance, AmendedRates
 from protocols.economy.books import Books
-from protocols.economy.model import Strike, Task
 from protocols.economy.polls.rules import list_bonded
+from protocols.economy.seller_model import Strike
 from protocols.economy.tabs.store import HeldTab
+from protocols.economy.task_model import Task
 from protocols.economy.unbondings import Unbonding
 
 OWN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")

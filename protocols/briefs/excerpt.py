@@ -9,9 +9,10 @@ from collections.abc import Iterable
 from crdt.facts import COMMON, Bucket, Score
 from protocols.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedAccount
 from protocols.economy.books import Books
-from protocols.economy.model import Agent, Task
+from protocols.economy.seller_model import Agent
 from protocols.economy.statefile import load_task
 from protocols.economy.tabs.store import HeldTabs
+from protocols.economy.task_model import Task
 from protocols.economy.unbondings import Unbondings
 
 

@@ -24,30 +24,21 @@ from crdt.reputation import ReputationView
 from crdt.stake import StakeView
 from protocols.committee import Committee
 from protocols.economy.amendment_model import Allowance, AmendedRates, Consent, amend
+from protocols.economy.bridge_model import Border, Vouched
 from protocols.economy.cells.store import Cells
-from protocols.economy.duties import list_kinds, make_duty
+from protocols.economy.committee_model import Announced, ClockReport, Formed, Proposal
+from protocols.economy.duties import Duty, list_kinds, make_duty
 from protocols.economy.market_model import Market, Variable
-from protocols.economy.model import (
-    Agent,
-    Announced,
-    Border,
-    ClockReport,
-    Duty,
-    Formed,
-    Pool,
-    Proposal,
-    Refused,
-    Strike,
-    Task,
-    Vouched,
-)
 from protocols.economy.operations.operation import StorageReceipt
 from protocols.economy.polls.model import Poll
+from protocols.economy.refused import Refused
 from protocols.economy.roll import Roll
 from protocols.economy.seat_model import Seating
+from protocols.economy.seller_model import Agent, Strike
 from protocols.economy.sellers import Seller, Sellers, Status, make_seller
 from protocols.economy.stages import Stages
 from protocols.economy.tabs.store import HeldTabs
+from protocols.economy.task_model import Pool, Task
 from protocols.economy.task_terms import compute_lease_ms, drop_seller_filters
 from protocols.economy.unbondings import Unbondings
 from protocols.genesis import Founding, Parameters
@@ -676,13 +667,3 @@ def _make_reputation(committee: Committee) -> ReputationView:
     if committee.rules.compact_state:
         view.forget_counted()
     return view
-
-
-Part = tuple[bytes, Bucket, bytes, Bucket, int]
-"""One movement of credits: (source account, source bucket, target account, target bucket, amount).
-A bucket is a part of a balance, such as "free", "bonded" or "escrow"."""
-
-
-def compute_moves(*parts: Part) -> tuple[Move, ...]:
-    """The `Move`s for all parts with a non-zero amount."""
-    return tuple(Move(*part) for part in parts if part[-1])

@@ -23,10 +23,6 @@ from protocols.economy.members import (
     upgrades,
     votes,
 )
-from protocols.economy.model import (
-    OrderedOperation,
-    Refused,
-)
 from protocols.economy.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.borders import ReopenBorder
@@ -52,6 +48,7 @@ from protocols.economy.operations.operation import (
     Transfer,
     Unbond,
 )
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.payments import PayAll, Transfers
 from protocols.economy.operations.polls import (
     CarryBallots,
@@ -78,6 +75,7 @@ from protocols.economy.operations.variables import (
     SetVariable,
 )
 from protocols.economy.polls import rules as polls
+from protocols.economy.refused import Refused
 from protocols.economy.tabs import rules as tabs
 from protocols.economy.tasks import (
     bidding,

@@ -2,7 +2,12 @@
 (bid, run, reveal and so on), with the data needed to perform it.
 """
 
-from protocols.economy.model import Duty, DutyKind, Stage, Task, compute_seat_price
+from dataclasses import dataclass, field
+from typing import Literal
+
+from crdt.facts import Phase
+from protocols.economy.semantics import FIRST
+from protocols.economy.task_model import Stage, Task, compute_seat_price
 from protocols.economy.task_terms import (
     compute_beat_ms,
     compute_check_fee,
@@ -10,7 +15,25 @@ from protocols.economy.task_terms import (
     extend_lease_ms,
 )
 from protocols.genesis import Parameters
+from protocols.named_rules import Rules, get_rules
 
+DutyKind = Literal[
+    "bid",
+    "reveal_bid",
+    "work",
+    "beat",
+    "reveal_work",
+    "deliver",
+    "judge",
+    "reveal_score",
+    "accept",
+    "answer",
+    "open_answer",
+    "ask",
+    "inventory",
+    "sample",
+    "open_sample",
+]
 _DUTY_BY_STAGE: dict[Stage, DutyKind] = {
     "bid_commit": "bid",
     "bid_reveal": "reveal_bid",
@@ -25,6 +48,67 @@ _DUTY_BY_STAGE: dict[Stage, DutyKind] = {
 }
 _NEEDING_INPUT: tuple[DutyKind, ...] = ("work", "judge", "sample")
 """The duties that need the task's input, and so the key if the input is encrypted."""
+
+
+@dataclass(frozen=True, slots=True)
+class Duty:
+    """An action that a task awaits from one account now, with the data for it. By `kind`:
+
+    - bid: commit to a bid, or pass. A bid locks `deposit`; `budget` is at most the seller's quote.
+    - reveal_bid, reveal_work, reveal_score: reveal the value behind `commitment`.
+    - work: run the capability, then commit to the result or report a failure.
+    - beat: report progress before the agreed time `deadline_ms`.
+    - deliver: reveal the result, with receipts of f+1 members that hold it.
+    - judge: score `output`, then commit to the score.
+    - accept: as the buyer, optionally say what the output is worth.
+    - answer, open_answer: run the capability for `budget` credits and commit to the answers; reveal
+      them.
+    - ask: as the buyer, optionally have more sellers vote.
+    - inventory: as a member, list the accounts whose operations for the overdue `phase` you hold.
+    - sample, open_sample: run a sample of the items, or the disputed ones, and commit to the
+      results; reveal them.
+    """
+
+    kind: DutyKind
+    task: bytes
+    round: int
+    phase: Phase
+    deadline_ms: int
+    capability: bytes
+    input: bytes
+    input_bytes: int
+    budget: int
+    deposit: int
+    commitment: bytes | None = None
+    output: bytes = b""
+    output_bytes: int = 0
+    holders: tuple[bytes, ...] = ()
+    """The seller's output and who holds it, for judges and the buyer."""
+    beat_ms: int = 0
+    """For a "beat" duty: the agreed time of the account's last heartbeat."""
+    key: bytes = b""
+    """The key to an encrypted input, in a box for `identity.sealing.open_box`."""
+    requester: bytes = b""
+    lease_ms: int = 0
+    """The time allowed for a run, from the task's terms; 0 means the network's default."""
+    is_lease_chosen: bool = False
+    """True if `lease_ms` is the default that the buyer's node derived from the deadline. Such a
+    lease does not raise the seller's price."""
+    run_ms: int = 0
+    """For a "bid" duty: how long the winner would have for its run."""
+    beat_interval_ms: int = 0
+    """For a "beat" duty: the longest time allowed between two heartbeats."""
+    check_fee: int | None = None
+    """The fee for checking the task, if a checker may decline that; else None."""
+    is_check: bool = False
+    """For a "work" duty: true if the account runs the task as a checker."""
+    rules: Rules[bool] = field(default=get_rules(FIRST), repr=False)
+    items: int = 1
+    """The number of inputs; a task with more than one is a pack."""
+    run_us: int = 0
+    """The run time of one item, if the task states it."""
+    check_rate_max: int | None = None
+    """The most that a checker gets for a second, in millionths of a credit."""
 
 
 def list_kinds(task: Task, party: bytes) -> list[DutyKind]:

@@ -8,7 +8,7 @@ checked result could reveal it only if that suits it.
 from collections.abc import Iterable
 
 from protocols.economy.books import Books
-from protocols.economy.model import COMMIT_STAGES, REVEAL_STAGES, Task
+from protocols.economy.task_model import COMMIT_STAGES, REVEAL_STAGES, Task
 
 EXCUSES_PER_STAGE = 2
 """The fee waivers for one overdue stage: a heartbeat and a result may both be on their way."""

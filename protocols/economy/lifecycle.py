@@ -23,11 +23,13 @@ from protocols.economy.auctions.terms import LOTS_KINDS
 from protocols.economy.books import QUEUE_CHECK_MS, Books
 from protocols.economy.cells import rules as cells
 from protocols.economy.members import allowances, bonds, committees, votes
-from protocols.economy.model import OrderedOperation, Refused, Task
 from protocols.economy.operations.operation import Held, Inventory
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.polls import rules as polls
+from protocols.economy.refused import Refused
 from protocols.economy.stages import Staged
 from protocols.economy.tabs import rules as tabs
+from protocols.economy.task_model import Task
 from protocols.economy.tasks import (
     bidding,
     checks,

@@ -19,10 +19,10 @@ from protocols.economy.auction_model import Auction
 from protocols.economy.auctions import variables
 from protocols.economy.books import Books
 from protocols.economy.members import votes
-from protocols.economy.model import Task
 from protocols.economy.polls import rules as polls
 from protocols.economy.tabs import rules as tabs
 from protocols.economy.tabs.store import HeldTabs
+from protocols.economy.task_model import Task
 from protocols.economy.unbondings import Unbondings
 
 PULSE_MS_MIN = 4_000

@@ -9,7 +9,7 @@ import heapq
 from collections.abc import Iterable, Iterator
 
 from protocols.economy.auction_model import Auction
-from protocols.economy.model import COMMIT_STAGES, Task
+from protocols.economy.task_model import COMMIT_STAGES, Task
 
 Staged = Task | Auction
 

@@ -22,7 +22,10 @@ from protocols.economy.auctions.views import (
     view_auction,
 )
 from protocols.economy.books import Books, CheckReceipt
+from protocols.economy.bridge_model import Border, Vouched
+from protocols.economy.committee_model import Announced, Formed, Proposal
 from protocols.economy.dispatch import execute
+from protocols.economy.duties import Duty
 from protocols.economy.market_model import Market, Variable
 from protocols.economy.members import (
     accounts,
@@ -34,28 +37,17 @@ from protocols.economy.members import (
     membership,
     votes,
 )
-from protocols.economy.model import (
-    AgentView,
-    Announced,
-    Border,
-    Duty,
-    Formed,
-    OrderedOperation,
-    Proposal,
-    Refused,
-    Strike,
-    TaskView,
-    Vouched,
-    describe_rejections,
-    view_task,
-)
 from protocols.economy.operations.operation import (
     AccuseCommittee,
     Operation,
 )
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.polls import rules as polls
+from protocols.economy.refused import Refused
+from protocols.economy.seller_model import Strike
 from protocols.economy.tasks import bidding
 from protocols.economy.unbondings import Unbonding
+from protocols.economy.views import AgentView, TaskView, view_task
 from protocols.genesis import Founding, Parameters
 
 __all__ = ["EconomyState", "OrderedOperation"]
@@ -385,3 +377,8 @@ class EconomyState:
         self.books.emit(
             Rejected(operation=ordered.digest, account=ordered.signer, reason=reason, detail=detail)
         )
+
+
+def describe_rejections(rejected: Sequence[tuple[int, str]], size_max: int) -> str:
+    """The items that were refused, as "index reason; ...", cut at `size_max` characters."""
+    return "; ".join(f"{index} {reason}" for index, reason in rejected)[:size_max]

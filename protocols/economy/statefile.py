@@ -22,28 +22,14 @@ from identity.errors import InvalidCbor, InvalidSchema
 from protocols.committee import Committee
 from protocols.economy.amendment_model import Allowance, AmendedRates, Consent
 from protocols.economy.books import Books
+from protocols.economy.bridge_model import Border, Vouched
 from protocols.economy.cells.store import Cell, Cells
+from protocols.economy.committee_model import Announced, ClockReport, Formed, Proposal
 from protocols.economy.market_model import Market, Variable
-from protocols.economy.model import (
-    Agent,
-    Announced,
-    Answered,
-    Bid,
-    Border,
-    ClockReport,
-    Formed,
-    Pool,
-    Proposal,
-    Reading,
-    Stage,
-    Strike,
-    Task,
-    Vouched,
-    Work,
-)
 from protocols.economy.polls.model import Poll
 from protocols.economy.sampling import Spot
 from protocols.economy.seat_model import SeatingRecord, dump_seating, load_seating
+from protocols.economy.seller_model import Agent, Strike
 from protocols.economy.semantics import SUPPORTED, UnsupportedSemantics
 from protocols.economy.statefile_auctions import AuctionRecord, dump_auction, load_auction
 from protocols.economy.statefile_tables import (
@@ -56,6 +42,7 @@ from protocols.economy.statefile_tables import (
     load_tables,
 )
 from protocols.economy.tabs.store import HeldTab, HeldTabs
+from protocols.economy.task_model import Answered, Bid, Pool, Reading, Stage, Task, Work
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.named_rules import SINCE
 from protocols.state_tree import STATE_BYTES_MAX

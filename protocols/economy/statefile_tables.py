@@ -19,9 +19,9 @@ from crdt.facts.resources import Resources, Served
 from identity import schema
 from identity.errors import InvalidSchema
 from protocols.economy.books import Books
-from protocols.economy.model import Agent
 from protocols.economy.operations.operation import OPERATION_BYTES_MAX
 from protocols.economy.roll import Entry
+from protocols.economy.seller_model import Agent
 from protocols.economy.sellers import make_seller
 
 COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")

@@ -7,8 +7,10 @@ import msgspec
 
 from crdt.facts import TaskTerms, Verification
 from identity.schema import U63_MAX
+from protocols.economy.amounts import compute_share
 from protocols.economy.checking import WAYS, read_checking
-from protocols.economy.model import Refused, Task, compute_share
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import Task
 from protocols.genesis import PPM, Parameters
 from protocols.votes.answers import find_fault
 

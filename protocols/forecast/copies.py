@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import AVOIDED_MAX
 from protocols.economy.books import Books
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.room import can_be_checked
 
 TASKS_PER_COPY = 10

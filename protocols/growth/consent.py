@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from protocols.committee import Committee
+from protocols.economy.committee_model import Formed
 from protocols.economy.members.committees import FORMED_MEMBERS_MIN
-from protocols.economy.model import Formed
 from protocols.economy.state import EconomyState
 from protocols.genesis import Parameters
 

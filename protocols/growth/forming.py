@@ -12,8 +12,8 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count
 
+from protocols.economy.committee_model import Proposal
 from protocols.economy.members.committees import FORMED_MEMBERS_MIN
-from protocols.economy.model import Proposal
 from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import (

@@ -9,7 +9,7 @@ import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
-from protocols.economy.model import Formed
+from protocols.economy.committee_model import Formed
 from protocols.economy.operations.operation import Bond, Export
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent, can_spare, has_joined, list_grown

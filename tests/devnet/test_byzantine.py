@@ -9,8 +9,8 @@ import pytest
 from devnet.byzantine import bid_dropper, copier, headlines, silent, slow_leader
 from node.consensus.driver import Driver
 from protocols.agents.plan import Failure, Output
-from protocols.economy.model import Work
 from protocols.economy.operations.operation import BidCommitment, CommitBids
+from protocols.economy.task_model import Work
 from protocols.messages import FetchBatches, Votes
 from protocols.pbft.core import Core
 from protocols.pbft.pool import Pool

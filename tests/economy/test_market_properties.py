@@ -9,7 +9,6 @@ from crdt.facts import AuctionBegan, MarketHalted, MarketReopened, PricePosted, 
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.auctions.floods import forget_idle, take_bid
 from protocols.economy.auctions.variables import is_in_domain
-from protocols.economy.model import Refused
 from protocols.economy.operations.auctions import CommitAuctionBid, RevealAuctionBid
 from protocols.economy.operations.variables import (
     CommitReport,
@@ -17,6 +16,7 @@ from protocols.economy.operations.variables import (
     RevealReport,
     SetVariable,
 )
+from protocols.economy.refused import Refused
 from protocols.economy.tasks.prices import BUCKETS_MAX, compute_price, note_award, pass_time
 from tests.economy.auction_commands import parse_bid, seal_bid
 from tests.economy.market_commands import make_variable

@@ -14,9 +14,9 @@ from identity.errors import InvalidSchema
 from protocols.agents import meters
 from protocols.agents.quotes import compute_max_cost
 from protocols.economy import statefile
-from protocols.economy.model import Refused
 from protocols.economy.operations.operation import Offer, OpenTasks, Operation
 from protocols.economy.operations.tasks import CancelTask
+from protocols.economy.refused import Refused
 from protocols.economy.semantics import check_operation
 from protocols.economy.task_terms import check_terms
 from protocols.economy.tasks import metering

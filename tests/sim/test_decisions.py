@@ -9,7 +9,7 @@ from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from protocols.economy.books import Books
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 
 
 @pytest.mark.full

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.auction_model import compute_auction_id
 from protocols.economy.auctions import phases as auctions
-from protocols.economy.model import Task, compute_task_id
+from protocols.economy.task_model import Task, compute_task_id
 from protocols.economy.tasks import bidding, room
 
 

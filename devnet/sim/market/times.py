@@ -24,7 +24,7 @@ from protocols.agents import meters
 from protocols.agents.plan import Findings, Output, Planner, make_offer
 from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
 from protocols.agents.strategies import Cost, cost_plus
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
 from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork

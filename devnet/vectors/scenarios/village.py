@@ -30,7 +30,7 @@ from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_ru
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.economy.chain import Chain
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,

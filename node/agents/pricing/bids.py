@@ -11,7 +11,7 @@ from node.agents.pricing.pricer import PRICE_SECONDS_MAX, Pricer
 from node.place import Place
 from protocols.agents.own_prices import make_bid
 from protocols.agents.strategies import view_duty
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.step import Executed
 
 _SECONDS_MIN = 0.05

@@ -15,19 +15,20 @@ from crdt.facts.auctions import (
 )
 from protocols.auction import bundles, open_prices
 from protocols.auction.commit_reveal import compute_auction_commitment, compute_draw
+from protocols.economy.amounts import Part, compute_moves
 from protocols.economy.auction_model import Auction, SealedBid
 from protocols.economy.auctions import floods
 from protocols.economy.auctions.phases import check_bidder, enter_phase, extend_phase, shorten_phase
 from protocols.economy.auctions.results import end_auction, end_sealed
 from protocols.economy.auctions.terms import SEALED_KINDS, compute_bid_deposit, count_bidders_max
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import Refused
+from protocols.economy.books import Books
 from protocols.economy.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
     PlaceBid,
     RevealAuctionBid,
 )
+from protocols.economy.refused import Refused
 
 CLOSING_MS = 500
 """From version 5 of the rules on, a Dutch auction's deadline is this long after its clock reaches

@@ -10,11 +10,12 @@ from typing import Literal
 
 from crdt.facts.auctions import Delivered, DeliveryEnded
 from crdt.moves import COMMON
+from protocols.economy.amounts import Part, compute_moves, compute_share
 from protocols.economy.auction_model import Agreement, Auction
 from protocols.economy.auctions.phases import enter_phase, remove_auction
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import Refused, compute_share
+from protocols.economy.books import Books
 from protocols.economy.operations.auctions import AcceptDelivery, Deliver
+from protocols.economy.refused import Refused
 
 
 def deliver(books: Books, auction: Auction, signer: bytes, item: Deliver) -> None:

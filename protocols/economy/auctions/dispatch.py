@@ -5,7 +5,6 @@ from protocols.economy.auctions import deliveries
 from protocols.economy.auctions import phases as auctions
 from protocols.economy.auctions import solutions as auction_solutions
 from protocols.economy.books import Books
-from protocols.economy.model import OrderedOperation
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
@@ -17,6 +16,7 @@ from protocols.economy.operations.auctions import (
     RevealAuctionBid,
 )
 from protocols.economy.operations.operation import AnyBody
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.solutions import SubmitSolution
 
 

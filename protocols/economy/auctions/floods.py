@@ -7,7 +7,7 @@ and may bid only once, as in a task's auction, are not limited.
 """
 
 from protocols.economy.books import Books
-from protocols.economy.model import Refused
+from protocols.economy.refused import Refused
 
 
 def take_bid(books: Books, bidder: bytes) -> None:

@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 from crdt.facts.auctions import AuctionBegan, AuctionCancelled, AuctionPhase, AuctionTerms
 from protocols.auction.commit_reveal import may_close
+from protocols.economy.amounts import compute_moves
 from protocols.economy.auction_model import OPEN_PHASES, Auction, compute_auction_id
 from protocols.economy.auctions.terms import (
     SEALED_KINDS,
@@ -18,10 +19,11 @@ from protocols.economy.auctions.terms import (
     compute_seller_deposit,
     count_awards_max,
 )
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.market_model import find_right
-from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.auctions import CancelAuction, OpenAuction
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 
 
 def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> None:

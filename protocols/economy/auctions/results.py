@@ -8,12 +8,13 @@ from crdt.facts import COMMON
 from crdt.facts.auctions import AuctionAward, AuctionBid, AuctionEnded
 from protocols.auction.clearing import Contest, NeedsSolution, Outcome, clear
 from protocols.auction.several_lots import Candidate
+from protocols.economy.amounts import Part, compute_moves
 from protocols.economy.auction_model import Agreement, Auction, list_opened
 from protocols.economy.auctions import variables
 from protocols.economy.auctions.phases import enter_phase, remove_auction
 from protocols.economy.auctions.solutions import await_solution
 from protocols.economy.auctions.terms import compute_bid_deposit, compute_seller_deposit
-from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.books import Books
 
 Deposits = Mapping[bytes, int]
 """What each bidder has locked."""

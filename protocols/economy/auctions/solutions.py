@@ -12,8 +12,8 @@ from protocols.auction.several_lots import Candidate, judge
 from protocols.economy.auction_model import Auction, list_opened
 from protocols.economy.auctions.phases import enter_phase
 from protocols.economy.books import Books
-from protocols.economy.model import Refused
 from protocols.economy.operations.solutions import SubmitSolution
+from protocols.economy.refused import Refused
 
 SOLUTIONS_MAX = 64
 """Submissions that one auction takes."""

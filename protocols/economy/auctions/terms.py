@@ -6,7 +6,8 @@ the opener buys.
 
 from crdt.facts.auctions import UNITS_MAX, AuctionTerms
 from protocols.auction.clearing import has_rule
-from protocols.economy.model import Refused, compute_share
+from protocols.economy.amounts import compute_share
+from protocols.economy.refused import Refused
 from protocols.economy.semantics import FIRST
 from protocols.genesis import Parameters
 from protocols.named_rules import get_rules

@@ -11,8 +11,8 @@ from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.economy.auctions.variables import end_term, find_variable, settle_term
 from protocols.economy.books import Books
 from protocols.economy.market_model import SealedReport, Variable
-from protocols.economy.model import Refused
 from protocols.economy.operations.variables import CommitReport, RevealReport
+from protocols.economy.refused import Refused
 
 
 def commit_report(books: Books, signer: bytes, body: CommitReport) -> None:

@@ -23,16 +23,18 @@ from crdt.facts import (
 )
 from crdt.facts.auctions import AuctionAward, AuctionTerms, Lot
 from crdt.facts.market import TermOutcome, VariableTerms
+from protocols.economy.amounts import Part, compute_moves, compute_share
 from protocols.economy.auctions.phases import begin_auction
-from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.market_model import (
     Variable,
     compute_right_id,
     compute_variable_id,
     find_right,
 )
-from protocols.economy.model import OrderedOperation, Refused, compute_share
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.variables import OpenVariable, SetVariable
+from protocols.economy.refused import Refused
 from protocols.genesis import Parameters
 
 PHASE_MS_MAX = 30 * 24 * 3_600_000

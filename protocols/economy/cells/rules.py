@@ -15,10 +15,12 @@ from crdt.facts import Move, Paid
 from crdt.facts.cells import PREPAID as PREPAID
 from crdt.facts.cells import PREPAID_DIGITS, CellEnded, CellWritten, WriterNamed
 from crdt.facts.cells import RECORD_DEPOSIT as RECORD_DEPOSIT
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.cells.store import Cell, Cells
-from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.cells import NameWriter, Prepay, WriteCell
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 
 DEPOSITS_MAX = 16 * 1024 * 1024
 """The limit on all deposits for cells and writers in a committee. It keeps the state small, however

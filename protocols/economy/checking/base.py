@@ -16,7 +16,8 @@ from protocols.genesis import Parameters
 
 if TYPE_CHECKING:
     from protocols.economy.books import Books
-    from protocols.economy.model import DutyKind, Task
+    from protocols.economy.duties import DutyKind
+    from protocols.economy.task_model import Task
 
 
 class Checking:

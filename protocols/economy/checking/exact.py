@@ -11,7 +11,7 @@ from protocols.genesis import MEMBERS_MAX, Parameters
 
 if TYPE_CHECKING:
     from protocols.economy.books import Books
-    from protocols.economy.model import Task
+    from protocols.economy.task_model import Task
 
 
 class Exact(Checking):

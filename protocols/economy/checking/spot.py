@@ -13,7 +13,7 @@ from protocols.genesis import Parameters
 
 if TYPE_CHECKING:
     from protocols.economy.books import Books
-    from protocols.economy.model import Task
+    from protocols.economy.task_model import Task
 
 
 class SpotByMembers(Exact):

@@ -20,7 +20,7 @@ from protocols.economy.sampling import Check, CheckState
 from protocols.genesis import Parameters
 
 if TYPE_CHECKING:
-    from protocols.economy.model import Task
+    from protocols.economy.task_model import Task
 
 
 class SpotWithinTolerance(SpotByWorkers):

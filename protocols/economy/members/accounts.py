@@ -17,13 +17,16 @@ from crdt.facts import (
 )
 from identity import keys
 from identity.errors import InvalidKey
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members import inheritance
 from protocols.economy.members.committees import FormedGenesis
 from protocols.economy.members.fees import begin_operation, find_purse
-from protocols.economy.model import Agent, OrderedOperation, Refused
 from protocols.economy.operations.operation import Offer, Operation, Transfer
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.payments import PayAll, Payment, Transfers
+from protocols.economy.refused import Refused
+from protocols.economy.seller_model import Agent
 from protocols.economy.tasks import strikes
 from protocols.genesis import Founding
 

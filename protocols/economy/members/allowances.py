@@ -13,8 +13,9 @@ from crdt.facts import COMMON, Bucket
 from crdt.facts.amendments import PERIOD_MS_MIN, AllowancePaid, AllowanceSet, AllowanceTerms
 from crdt.moves import is_transit_account
 from protocols.economy.amendment_model import Allowance
-from protocols.economy.books import Books, compute_moves
-from protocols.economy.model import Refused, compute_share
+from protocols.economy.amounts import compute_moves, compute_share
+from protocols.economy.books import Books
+from protocols.economy.refused import Refused
 
 ALLOWANCE_DEPOSIT = 256
 ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256

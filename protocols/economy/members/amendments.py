@@ -20,8 +20,8 @@ from protocols.economy.amendment_model import (
 from protocols.economy.books import Books
 from protocols.economy.members import allowances
 from protocols.economy.members.upgrades import require_member
-from protocols.economy.model import Refused
 from protocols.economy.operations.amendments import ConsentAmendment
+from protocols.economy.refused import Refused
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 
 CONSENT_MS = 7 * 86_400_000

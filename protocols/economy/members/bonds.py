@@ -8,9 +8,11 @@ needs as a member, or for the tasks that it was awarded, cannot be withdrawn at 
 
 from crdt.facts import Bonded, Unbonded, UnbondingBegan
 from identity.schema import U63_MAX
-from protocols.economy.books import Books, compute_moves
-from protocols.economy.model import OrderedOperation, Refused
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.operations.operation import Bond, Unbond
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 from protocols.economy.tasks.spot_bonds import sum_at_risk
 from protocols.economy.unbondings import Unbonding
 

@@ -35,10 +35,11 @@ from identity import cbor
 from identity.errors import InvalidBytes
 from protocols import light
 from protocols.committee import Committee, make_epochs
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
+from protocols.economy.bridge_model import Border, BorderEpoch
 from protocols.economy.members.accounts import check_new_account
 from protocols.economy.members.committees import FORMED_MEMBERS_MIN
-from protocols.economy.model import Border, BorderEpoch, OrderedOperation, Refused
 from protocols.economy.operations.operation import (
     IMPORT_EPOCHS_MAX,
     AccuseCommittee,
@@ -46,6 +47,8 @@ from protocols.economy.operations.operation import (
     Export,
     Import,
 )
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 
 EPOCHS_MAX = 4
 """How many of another committee's epochs (periods of fixed membership) are kept, so that its

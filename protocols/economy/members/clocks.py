@@ -10,10 +10,11 @@ from msgspec.structs import replace
 
 from crdt.facts.times import ClockReported, TimeCorrected
 from protocols.economy.books import Books
+from protocols.economy.committee_model import ClockReport
 from protocols.economy.members.upgrades import require_member
-from protocols.economy.model import ClockReport, Refused
 from protocols.economy.operations.members import ReportClock
 from protocols.economy.outages import move_long_deadlines, shift
+from protocols.economy.refused import Refused
 from protocols.pbft.clock import compute_median
 
 LEAD_MS_MIN = 86_400_000

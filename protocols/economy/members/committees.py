@@ -26,9 +26,13 @@ from crdt.facts import (
 from identity.keys import compute_peer_id
 from identity.schema import Amount
 from protocols.committee import Committee
-from protocols.economy.books import Books, compute_moves
-from protocols.economy.model import Border, BorderEpoch, Formed, OrderedOperation, Proposal, Refused
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
+from protocols.economy.bridge_model import Border, BorderEpoch
+from protocols.economy.committee_model import Formed, Proposal
 from protocols.economy.operations.operation import ConsentCommittee, FormCommittee
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 from protocols.genesis import (
     MAIN_COMMITTEE,
     Founding,

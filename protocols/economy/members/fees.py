@@ -11,9 +11,9 @@ from typing import Literal
 from crdt.facts import COMMON, FeesShared, Move
 from protocols.committee import Committee
 from protocols.economy import lateness
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members.allowances import compute_reserve
-from protocols.economy.model import OrderedOperation, Task
 from protocols.economy.operations.amendments import ConsentAmendment
 from protocols.economy.operations.members import ReportClock, VetoSuccession, VoteMember
 from protocols.economy.operations.operation import (
@@ -26,6 +26,7 @@ from protocols.economy.operations.operation import (
     RevealWork,
     Unbond,
 )
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.polls import CarryBallots
 from protocols.economy.operations.samples import OpenRechecks, OpenSamples
 from protocols.economy.operations.seats import ConsentSeat, VoteSeats
@@ -34,6 +35,7 @@ from protocols.economy.operations.tasks import AcceptWork, GiveKeys, Heartbeat, 
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.economy.operations.variables import CommitReport, RevealReport
 from protocols.economy.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.economy.task_model import Task
 
 ANSWERS = (
     CommitBids,

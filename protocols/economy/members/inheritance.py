@@ -6,7 +6,7 @@ from msgspec.structs import asdict
 
 from crdt.facts import COMMON, Fact, Minted
 from crdt.facts.cells import RECORD_DEPOSIT, CellWritten, WriterNamed
-from protocols.economy.books import compute_moves
+from protocols.economy.amounts import compute_moves
 from protocols.economy.cells.store import Cell, Cells
 from protocols.predecessor import Predecessor
 

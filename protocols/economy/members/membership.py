@@ -11,11 +11,13 @@ gone.
 
 from crdt.facts import EpochBegan, MemberJoined, MemberLeft
 from protocols.committee import BYZANTINE_MEMBERS_MIN, Committee
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members import amendments, clocks, fees, seats, upgrades, votes
-from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.operation import JoinCommittee
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.seats import Volunteer
+from protocols.economy.refused import Refused
 from protocols.genesis import MEMBERS_MAX
 
 

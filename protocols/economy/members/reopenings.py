@@ -15,10 +15,12 @@ from crdt.facts import BorderRenewed
 from identity import schema
 from protocols.committee import Committee
 from protocols.economy.books import Books
+from protocols.economy.bridge_model import BorderEpoch, Vouched
 from protocols.economy.members.borders import find_border, is_stale
 from protocols.economy.members.committees import FORMED_MEMBERS_MIN
-from protocols.economy.model import BorderEpoch, OrderedOperation, Refused, Vouched
 from protocols.economy.operations.borders import ReopenBorder
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 
 
 def reopen(books: Books, ordered: OrderedOperation, body: ReopenBorder) -> None:

@@ -15,11 +15,12 @@ from msgspec.structs import replace
 from crdt.facts import MemberJoined, MemberLeft
 from crdt.facts.seats import SeatConsented, SeatRequested, SeatRequestEnded, SeatsVoted
 from protocols.committee import BYZANTINE_MEMBERS_MIN
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members import upgrades
-from protocols.economy.model import Refused
 from protocols.economy.operations.operation import JoinCommittee
 from protocols.economy.operations.seats import ConsentSeat, Volunteer, VoteSeats
+from protocols.economy.refused import Refused
 from protocols.economy.seat_model import Applicant, SeatVote
 from protocols.genesis import MEMBERS_MAX
 

@@ -9,8 +9,10 @@ epoch's members has announced the version: the others could not execute what fol
 from crdt.facts import SemanticsAnnounced, UpgradeConsented
 from protocols.committee import compute_quorum
 from protocols.economy.books import Books
-from protocols.economy.model import Announced, OrderedOperation, Refused
+from protocols.economy.committee_model import Announced
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.economy.refused import Refused
 from protocols.economy.semantics import FIRST
 
 

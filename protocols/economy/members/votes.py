@@ -18,11 +18,13 @@ from msgspec.structs import replace
 
 from crdt.facts import AccountSucceeded, MemberLeft, MemberVoted
 from crdt.facts.members import SuccessionBegan, SuccessionCancelled
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members import allowances, seats, upgrades
-from protocols.economy.model import OrderedOperation, Refused
 from protocols.economy.operations.members import TakePlace, VoteMember
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.polls import rules as polls
+from protocols.economy.refused import Refused
 from protocols.economy.seat_model import Succession
 
 VETO_MS = 7 * 86_400_000

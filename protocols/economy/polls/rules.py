@@ -20,8 +20,9 @@ from crdt.facts.polls import (
     PollOpened,
     VotersEnrolled,
 )
-from protocols.economy.books import Books, compute_moves
-from protocols.economy.model import OrderedOperation, Refused
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.polls import (
     CarryBallots,
     NameDelegate,
@@ -37,6 +38,7 @@ from protocols.economy.polls.model import (
     count,
     is_valid,
 )
+from protocols.economy.refused import Refused
 
 POLL_DEPOSIT = 1_000
 VOTER_DEPOSIT = 16

@@ -19,10 +19,12 @@ from crdt.moves import is_transit_account
 from identity.errors import InvalidBytes
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.tabs import PURPOSE, Terms, read_cover
-from protocols.economy.books import Books, compute_moves
+from protocols.economy.amounts import compute_moves
+from protocols.economy.books import Books
 from protocols.economy.cells import rules as cells
-from protocols.economy.model import OrderedOperation, Refused
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.tabs import ClaimTab, CloseTab, FundTab
+from protocols.economy.refused import Refused
 from protocols.economy.tabs.store import HeldTab
 
 TERM_MS = 86_400_000

@@ -30,17 +30,14 @@ from crdt.facts import (
 from identity.errors import InvalidBytes
 from protocols.auction import mechanisms
 from protocols.auction.commit_reveal import compute_bid_commitment
-from protocols.economy.books import DUE_FACTS_MAX, Books, Part, compute_moves
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import DUE_FACTS_MAX, Books
 from protocols.economy.checking import WAYS, read_checking
-from protocols.economy.model import (
-    Bid,
-    OrderedOperation,
-    Refused,
-    Task,
-    compute_task_id,
-)
 from protocols.economy.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
+from protocols.economy.operations.ordered import OrderedOperation
+from protocols.economy.refused import Refused
 from protocols.economy.semantics import FIRST
+from protocols.economy.task_model import Bid, Task, compute_task_id
 from protocols.economy.task_terms import (
     check_terms,
     compute_beat_ms,

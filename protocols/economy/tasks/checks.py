@@ -13,7 +13,8 @@ from msgspec import UNSET, UnsetType
 
 from crdt.facts import Phase, Progressed, VerifiersDrawn
 from protocols.economy.books import Books
-from protocols.economy.model import Refused, Task
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import Task
 from protocols.economy.task_terms import compute_beat_ms, compute_key_ms
 from protocols.economy.tasks.slashing import pause
 

@@ -5,8 +5,9 @@ bidders that did not reveal their bids are fined.
 """
 
 from crdt.facts import COMMON, Move
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import Task, compute_share
+from protocols.economy.amounts import Part, compute_moves, compute_share
+from protocols.economy.books import Books
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.economy.tasks.spot_bonds import note_award
 

@@ -9,8 +9,9 @@ from collections.abc import Sequence
 from msgspec import UNSET
 
 from crdt.facts import Move, PoolOpened, PoolSplit, TaskEnded
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import Pool, Task, TaskOutcome
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
+from protocols.economy.task_model import Pool, Task, TaskOutcome
 
 
 def open_pool(books: Books, requester: bytes, amount: int, tasks: Sequence[bytes]) -> None:

@@ -4,7 +4,7 @@ replayed."""
 from typing import Literal
 
 from protocols.economy.books import Books
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.retries import list_askable
 
 Invited = dict[bytes, int] | Literal["failed", "blocked", "full"]

@@ -8,8 +8,8 @@ from collections.abc import Callable
 
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
-from protocols.economy.model import Task
 from protocols.economy.sellers import Seller
+from protocols.economy.task_model import Task
 
 LARGE_FILE_BYTES = 1 << 20
 """Files smaller than this are ignored: fetching one takes less time than an auction."""

@@ -5,9 +5,12 @@ The lease is the time that the seller (`executor`) may take.
 
 from crdt.facts import AgreementCancelled
 from protocols.economy import lateness
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import OrderedOperation, Refused, Task, compute_share
+from protocols.economy.amounts import Part, compute_moves, compute_share
+from protocols.economy.books import Books
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.tasks import Beat, CancelTask
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import Task
 from protocols.economy.task_terms import compute_beat_ms, compute_lease_ms
 from protocols.economy.tasks import checks, metering, outputs
 from protocols.economy.tasks.bidding import find_round, return_deposits

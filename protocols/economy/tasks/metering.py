@@ -16,9 +16,10 @@ from collections.abc import Iterable
 from crdt.facts import Metered
 from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
-from protocols.economy.books import Books, Part
-from protocols.economy.model import Reading, Task
+from protocols.economy.amounts import Part
+from protocols.economy.books import Books
 from protocols.economy.sampling import WORKERS_DRAWN
+from protocols.economy.task_model import Reading, Task
 from protocols.economy.task_terms import (
     compute_check_fee,
     compute_fee_max,

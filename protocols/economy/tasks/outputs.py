@@ -8,8 +8,9 @@ later. A seller that cannot show the receipts has given no result.
 from crdt.facts import DeliveryBegan, OutputHeld, WorkAnswered
 from protocols.economy import lateness
 from protocols.economy.books import Books
-from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import Task, get_result
 from protocols.economy.task_terms import compute_accept_ms, compute_beat_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task

@@ -15,7 +15,8 @@ from crdt.facts.tasks import PackRoot, TaskTerms
 from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from protocols.economy.checking import read_checking
-from protocols.economy.model import Refused, Task, Work
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import Task, Work
 from protocols.genesis import PPM
 
 

@@ -8,8 +8,9 @@ cannot be proven wrong.
 from crdt.facts import Judged, ScoreRevealed
 from protocols.auction.commit_reveal import compute_draw, compute_score_commitment
 from protocols.economy.books import Books
-from protocols.economy.model import REVEAL_STAGES, Refused, Task
 from protocols.economy.operations.tasks import ScoreOpening
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import REVEAL_STAGES, Task
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
 from protocols.economy.tasks.checks import ask_drawn

@@ -7,7 +7,7 @@ Sellers that reported such a failure are asked again once nobody else is left.
 """
 
 from protocols.economy.books import Books
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 
 AWAY = ("blob", "refused", "unreachable")
 """The transient failures: the input, a slot in the queue, or the service is unavailable."""

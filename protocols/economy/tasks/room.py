@@ -30,8 +30,8 @@ from crdt.reputation import compute_weight
 from econode.formats.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.books import Books
-from protocols.economy.model import Task
 from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
+from protocols.economy.task_model import Task
 from protocols.economy.task_terms import compute_time_price, drop_seller_filters
 from protocols.economy.tasks.holders import list_holders, seat_holders
 from protocols.economy.tasks.in_use import has_free

@@ -6,7 +6,7 @@ task that waits for another auction.
 """
 
 from crdt.tasks import TaskRow
-from protocols.economy.model import Stage, Task, get_result
+from protocols.economy.task_model import Stage, Task, get_result
 
 _STATES: dict[Stage, str] = {
     "queued": "opened",

@@ -13,9 +13,11 @@ seller (`executor`) must lose nothing, and the buyer must gain nothing:
 """
 
 from crdt.facts import COMMON, KeyGiven, KeyWithheld
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import COMMIT_STAGES, Refused, Task
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.operations.tasks import TaskKey
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import COMMIT_STAGES, Task
 from protocols.economy.task_terms import (
     compute_bonus,
     compute_check_fee,

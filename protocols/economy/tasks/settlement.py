@@ -20,8 +20,9 @@ from msgspec import UNSET
 from crdt.facts import COMMON, Accepted, Grade, InputRejected, Move, Settled, Undecided
 from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
-from protocols.economy.books import Books, compute_moves
-from protocols.economy.model import Task, compute_share, get_result
+from protocols.economy.amounts import compute_moves, compute_share
+from protocols.economy.books import Books
+from protocols.economy.task_model import Task, get_result
 from protocols.economy.task_terms import compute_bonus, compute_check_fee, compute_executor_escrow
 from protocols.economy.tasks import metering, packs, strikes
 from protocols.economy.tasks.bidding import retry_task

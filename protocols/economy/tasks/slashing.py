@@ -11,10 +11,13 @@ import hashlib
 from crdt.facts import COMMON, Move, Paused, Slashed, Unsold
 from identity import cbor
 from identity.errors import InvalidBytes
-from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.members.membership import find_committee
-from protocols.economy.model import Agent, Refused, Task
 from protocols.economy.operations.operation import Accuse
+from protocols.economy.refused import Refused
+from protocols.economy.seller_model import Agent
+from protocols.economy.task_model import Task
 from protocols.pbft.evidence import check_equivocation, read_epoch
 
 

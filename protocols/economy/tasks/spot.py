@@ -25,9 +25,11 @@ from crdt.log import compute_root, verify_path
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from protocols.auction.commit_reveal import compute_work_commitment
 from protocols.economy import sampling
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import REVEAL_STAGES, Refused, Task, Work
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.operations.samples import RecheckOpening, SampleOpening
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import REVEAL_STAGES, Task, Work
 from protocols.economy.task_terms import (
     compute_accept_ms,
     compute_check_fee,

@@ -7,8 +7,8 @@ whole tasks are run again). A seller holds a task from the award until it is gra
 """
 
 from protocols.economy.books import CLAIM_PARTS, Books
-from protocols.economy.model import Task
 from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
+from protocols.economy.task_model import Task
 
 
 def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False) -> bool:

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 from crdt.facts.tasks import SpotChecks, TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.checking import WAYS, read_checking
-from protocols.economy.model import Refused
 from protocols.economy.operations.operation import TaskSpec
+from protocols.economy.refused import Refused
 from protocols.economy.tasks.room import count_eligible, requires_member_checks
 
 

@@ -7,7 +7,7 @@ from typing import get_args
 
 from crdt.facts import Phase
 from protocols.economy.books import Books
-from protocols.economy.model import REVEAL_STAGES, Stage, Task
+from protocols.economy.task_model import REVEAL_STAGES, Stage, Task
 from protocols.economy.tasks import bidding, outputs, panel, spot, tolerance, verification, votes
 
 _CloseStage = Callable[[Books, Task], None]

@@ -13,8 +13,9 @@ import msgspec
 
 from crdt.facts import OfferedCapability, Outvoted
 from protocols.economy.books import Books
-from protocols.economy.model import Strike, Task
 from protocols.economy.sampling import FINE_MULTIPLE
+from protocols.economy.seller_model import Strike
+from protocols.economy.task_model import Task
 from protocols.economy.task_terms import compute_check_fee
 from protocols.economy.tasks.slashing import compute_fine_moves
 from protocols.genesis import PPM

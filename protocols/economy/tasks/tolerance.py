@@ -33,11 +33,13 @@ from crdt.facts.samples import (
 )
 from econode.formats.pack_format import LEFT_OUT
 from protocols.economy import sampling
-from protocols.economy.books import Books, Part, compute_moves
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Refused, Task, get_result
 from protocols.economy.operations.tasks import AcceptWork
+from protocols.economy.refused import Refused
 from protocols.economy.sampling import Check, CheckState
+from protocols.economy.task_model import Task, get_result
 from protocols.economy.task_terms import compute_check_fee, compute_executor_escrow
 from protocols.economy.tasks import metering, outputs, settlement, verification
 from protocols.economy.tasks.bidding import find_round

@@ -18,17 +18,12 @@ from protocols.auction.commit_reveal import (
 )
 from protocols.economy import lateness
 from protocols.economy.books import Books
-from protocols.economy.model import (
-    COMMIT_STAGES,
-    REVEAL_STAGES,
-    OrderedOperation,
-    Refused,
-    Task,
-    Work,
-)
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.receipts import compute_digest_with_files
+from protocols.economy.refused import Refused
 from protocols.economy.sampling import WORKERS_MAX
+from protocols.economy.task_model import COMMIT_STAGES, REVEAL_STAGES, Task, Work
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks import metering
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task

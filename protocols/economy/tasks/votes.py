@@ -17,19 +17,11 @@ from msgspec import UNSET
 from crdt.facts import COMMON, Accepted, Move, Phase, WorkClosed, WorkCommitted
 from crdt.facts.votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
 from protocols.auction.commit_reveal import compute_draw
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import (
-    COMMIT_STAGES,
-    REVEAL_STAGES,
-    Answered,
-    OrderedOperation,
-    Refused,
-    Task,
-    compute_seat_price,
-    compute_share,
-)
+from protocols.economy.amounts import Part, compute_moves, compute_share
+from protocols.economy.books import Books
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.operation import OpenTasks
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.votes import (
     AnswersOpening,
     AskedVoters,
@@ -37,6 +29,14 @@ from protocols.economy.operations.votes import (
     OpenAnswers,
     SealAnswers,
     SealedAnswers,
+)
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import (
+    COMMIT_STAGES,
+    REVEAL_STAGES,
+    Answered,
+    Task,
+    compute_seat_price,
 )
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round

@@ -34,7 +34,6 @@ from node.services.orders import order, order_fact
 from protocols.agents import returns
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.cells import Prepay
 from protocols.economy.operations.operation import (
     Bond,
@@ -45,6 +44,7 @@ from protocols.economy.operations.operation import (
     Transfer,
 )
 from protocols.economy.operations.tabs import ClaimTab, FundTab
+from protocols.economy.task_model import compute_task_id
 from protocols.submitter import Submitter
 from tests.waiting import until
 

@@ -22,9 +22,9 @@ from msgspec.structs import replace
 from crdt.facts import Awarded, Fact, OfferedQuote
 from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
 from devnet.sim.market.parties.party import check_receipt
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import AnyBody, Bond, Offer
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.economy.tasks import room
 
 Lever = Literal["digest", "bond"]

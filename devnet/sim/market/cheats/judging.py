@@ -13,7 +13,7 @@ from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
 from protocols.agents.plan import Outcome, Output
 from protocols.agents.strategies import Costs
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.tasks import CancelTask
 
 if TYPE_CHECKING:

@@ -13,8 +13,8 @@ from devnet.sim.market.cheats.tasks import Cheat, LyingWorker
 from devnet.sim.market.parties import tuning
 from protocols.agents.strategies import Costs
 from protocols.economy.auction_model import AuctionView
+from protocols.economy.duties import Duty
 from protocols.economy.market_model import Variable
-from protocols.economy.model import Duty
 from protocols.economy.operations.auctions import CancelAuction, Deliver
 from protocols.genesis import PPM
 

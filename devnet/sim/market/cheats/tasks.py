@@ -16,7 +16,7 @@ from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
 from protocols.agents.plan import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
-from protocols.economy.model import Duty, TaskView
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import (
     AnyBody,
     BidCommitment,
@@ -31,6 +31,7 @@ from protocols.economy.operations.operation import (
     Transfer,
 )
 from protocols.economy.tasks.outputs import DELIVERY_MS_MAX
+from protocols.economy.views import TaskView
 from protocols.genesis import PPM
 
 if TYPE_CHECKING:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder
 from devnet.sim.market.parties.voting import TERMS
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.votes import SealAnswers
 

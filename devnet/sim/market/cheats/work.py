@@ -26,7 +26,7 @@ from devnet.sim.market.parties.party import OFFER, REJECTION
 from devnet.sim.market.parties.plan import SPREAD_MS, Errand, Extras, Trader
 from protocols.agents.plan import Failure, Outcome
 from protocols.agents.strategies import Costs
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks
 
 if TYPE_CHECKING:

@@ -22,9 +22,10 @@ from devnet.sim.market.parties.plan import BOND, Trader
 from protocols.agents import spot
 from protocols.agents.plan import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Bond
 from protocols.economy.operations.samples import OpenSamples
+from protocols.economy.task_model import Task
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld

@@ -44,7 +44,8 @@ from protocols.agents import spot
 from protocols.agents.plan import Failure, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.checking.tolerance import list_dissents
-from protocols.economy.model import Duty, Task
+from protocols.economy.duties import Duty
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.tolerance import list_pending_checks
 
 _PAID = "W4 checks pay"

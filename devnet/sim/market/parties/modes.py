@@ -20,7 +20,7 @@ from protocols.agents.leases import choose_terms
 from protocols.agents.plan import Failure, Findings, Outcomes, Output
 from protocols.agents.quotes import Seller, Supply, add_check_fee
 from protocols.agents.strategies import Cost
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.genesis import PPM

@@ -34,8 +34,8 @@ from protocols.agents.spot import RunName, Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
 from protocols.agents.workload import Load
 from protocols.economy.auction_model import AuctionView
+from protocols.economy.duties import Duty
 from protocols.economy.market_model import Variable, find_right
-from protocols.economy.model import Duty
 from protocols.economy.operations.amendments import ConsentAmendment
 from protocols.economy.operations.auctions import CommitAuctionBid, Deliver, RevealAuctionBid
 from protocols.economy.operations.operation import (

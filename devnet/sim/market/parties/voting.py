@@ -13,7 +13,7 @@ from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
 from protocols.agents.asking import plan_asking
 from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from crdt.facts import COMMON, EpochBegan, Fact, FeesShared, Rejected
 from devnet.sim.market.referee.fold import Breach, LogFold, list_flows
-from protocols.economy.model import OrderedOperation
+from protocols.economy.operations.ordered import OrderedOperation
 from protocols.named_rules import get_rules
 
 FREE_ANSWERS = frozenset(

@@ -47,8 +47,8 @@ from node.services.once import Begun
 from protocols.agents.keys import sum_key_fees
 from protocols.agents.quotes import Quote, RequestedTerms, Supply, make_affordable_quote, make_quote
 from protocols.economy.checking import WAYS
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
+from protocols.economy.task_model import compute_task_id
 from protocols.economy.task_terms import compute_escrow
 from protocols.graphs.graph import GraphError, Step
 from protocols.graphs.inputs import Place as At

@@ -32,8 +32,8 @@ from node.problem import Problem
 from node.replication.receipts import NotHeld
 from node.schemas.refusals import Rejection
 from node.services import once
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import AnyBody, Export, OpenTasks, TaskSpec
+from protocols.economy.task_model import compute_task_id
 from protocols.requests import parse_request
 from protocols.step import Certified, Executed, Transferred
 

@@ -20,7 +20,7 @@ from crdt.facts import Exported, decode_fact
 from identity.certificate import Certificate
 from node.audit.prove import ProofReader, open_read_transaction
 from node.problem import Problem
-from protocols.economy.model import Border
+from protocols.economy.bridge_model import Border
 from protocols.economy.operations.operation import (
     IMPORT_EPOCHS_MAX,
     IMPORT_PROOF_BYTES_MAX,

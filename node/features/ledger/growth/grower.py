@@ -22,7 +22,7 @@ from node.home.config import COMMITTEES_MAX
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.service_set import Sample
-from protocols.economy.model import Formed
+from protocols.economy.committee_model import Formed
 from protocols.economy.operations.operation import AnyBody, Bond, Export, FormCommittee
 from protocols.growth.buying import IDLE_MS, compute_withdrawal
 from protocols.growth.consent import can_export, has_joined, is_trusted, sum_credits

@@ -15,7 +15,7 @@ from identity.keys import parse_peer_id
 from node.features.ledger.crossings.border_state import find_obstacle
 from node.features.ledger.crossings.carrier import count_waiting, list_exports
 from node.place import NodeContext, Place
-from protocols.economy.model import Formed
+from protocols.economy.committee_model import Formed
 from protocols.economy.operations.operation import ConsentCommittee, Export
 from protocols.growth.consent import Consent, can_export, compute_allowance, is_trusted, list_grown
 from protocols.growth.load import REPORT_LOCATION, Report, decode_load_report, merge_reports

@@ -27,8 +27,8 @@ from node.place import NodeContext, Place
 from node.problem import Problem
 from node.services import once
 from node.services.trading import may_lack_own_operations
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks
+from protocols.economy.task_model import compute_task_id
 from protocols.requests import parse_request
 
 _REWIND_PAGE_SIZE = 1_000

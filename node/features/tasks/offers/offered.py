@@ -9,7 +9,7 @@ from identity.keys import compute_peer_id
 from node.agents.specifications import find_specification
 from node.schemas.needs import format_resources
 from node.schemas.service import Capabilities, OfferedBy
-from protocols.economy.model import Agent
+from protocols.economy.seller_model import Agent
 
 
 def list_offered(

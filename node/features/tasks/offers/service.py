@@ -38,8 +38,8 @@ from protocols.agents.plan import make_offer
 from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.checking import WAYS
-from protocols.economy.model import Strike
 from protocols.economy.operations.operation import CAPABILITIES_MAX
+from protocols.economy.seller_model import Strike
 from protocols.economy.tasks.strikes import STRIKE_MS
 from protocols.named_rules import SINCE
 

@@ -43,8 +43,8 @@ from node.services.trading import may_lack_own_operations
 from node.work.hirers import HIRER, Hirers
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import compute_retry_price_max
-from protocols.economy.model import Task
 from protocols.economy.operations.tasks import CancelTask
+from protocols.economy.task_model import Task
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")

@@ -32,9 +32,9 @@ from node.place import Place
 from node.services.avoided import exclude_avoided
 from node.services.orders import explained, order, require_rules
 from protocols.bounded import put_newest
-from protocols.economy.model import Task, compute_task_id
 from protocols.economy.operations.operation import OpenTasks, TaskSpec
 from protocols.economy.operations.tasks import CancelTask
+from protocols.economy.task_model import Task, compute_task_id
 from protocols.economy.task_terms import check_terms
 from protocols.forecast import copies
 from protocols.named_rules import SINCE

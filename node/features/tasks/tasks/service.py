@@ -44,8 +44,8 @@ from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
 from node.services.orders import finish_earlier_attempt, order
 from node.services.ranking.book import RatingBook
-from protocols.economy.model import Task
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
+from protocols.economy.task_model import Task
 
 _ITEMS_PER_CHECKPOINT = 256
 

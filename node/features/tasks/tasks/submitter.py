@@ -29,8 +29,8 @@ from node.schemas import service
 from node.services import once
 from node.services.orders import order
 from protocols.agents.keys import compute_key_fees
-from protocols.economy.model import compute_task_id
 from protocols.economy.operations.operation import OpenTasks, TaskSpec
+from protocols.economy.task_model import compute_task_id
 
 
 class TaskSubmitter:

@@ -31,7 +31,7 @@ from protocols.bounded import put_newest
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
 from protocols.economy.checking import WAYS
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.room import can_be_checked
 
 FORMER_NAMES_MAX = 1_024
