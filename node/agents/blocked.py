@@ -1,6 +1,7 @@
 """Finds the sellers that may take no more tasks, since buyers have not answered their results."""
 
 from identity.keys import compute_peer_id
+from protocols.economy.availability import count_awards_max
 from protocols.economy.books import Books
 from protocols.economy.task_terms import compute_accept_ms
 
@@ -12,7 +13,7 @@ def explain_block(books: Books, seller: bytes, delivered_by_ms: int | None = Non
     """Why the seller gets no tasks; empty unless unanswered results fill all its room. With
     `delivered_by_ms`, younger results do not count."""
     agent = books.agents.get(seller)
-    if agent is None or agent.active < (awards_max := books.count_awards_max(seller)):
+    if agent is None or agent.active < (awards_max := count_awards_max(books, seller)):
         return ""
     tasks = [
         task.id

@@ -21,6 +21,13 @@ from node.services.orders import require_rules
 from protocols.briefs.content import SELLERS_MAX
 from protocols.economy.books import Books
 from protocols.economy.checking import read_checking
+from protocols.economy.eligibility import (
+    count_checkers_min,
+    has_verifiers,
+    list_eligible,
+    select_able,
+    select_eligible,
+)
 from protocols.economy.tasks.room import count_eligible, has_panel, requires_member_checks
 from protocols.named_rules import SINCE
 
@@ -46,11 +53,11 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
     # A light node (one without the ledger) knows only the largest sellers of a large market, so a
     # suitable seller may exist that it cannot see.
     is_list_truncated = (
-        place.light and len(books.list_eligible(capability, b"", None)) >= SELLERS_MAX
+        place.light and len(list_eligible(books, capability, b"", None)) >= SELLERS_MAX
     )
     if is_list_truncated:
         return
-    avoided = place.node.avoided.intersection(books.list_eligible(capability, me, None))
+    avoided = place.node.avoided.intersection(list_eligible(books, capability, me, None))
     if avoided and "avoid" in (problem.where or ""):
         problem.remedy = f"{suggest_unavoiding(avoided)}; {_UNPAID}"
     raise problem
@@ -58,7 +65,7 @@ def check_fit(place: Place, capability: bytes, terms: TaskTerms) -> None:
 
 def _is_native(books: Books, capability: bytes) -> bool:
     """Whether the capability runs buyers' functions: `native`, or its unchecked variant."""
-    sellers = books.list_eligible(capability, b"", None)
+    sellers = list_eligible(books, capability, b"", None)
     offered = (offer for key in sellers[:1] for offer in books.agents[key].capabilities)
     native_variants = ((CAPABILITY, "tolerance"), (ACCEPTED_CAPABILITY, "accepted"))
     return any(
@@ -79,13 +86,13 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
         return None
     if read_checking(terms).admits_any_pair:
         way = "accepted"
-    if way == "exact" and books.has_verifiers(capability, buyer, terms):
+    if way == "exact" and has_verifiers(books, capability, buyer, terms):
         return None
     offering = [
-        key for key in books.list_eligible(capability, b"", offered_verification) if key != buyer
+        key for key in list_eligible(books, capability, b"", offered_verification) if key != buyer
     ]
-    serving = books.select_eligible(offering, capability, buyer, offered_verification)
-    able = books.select_able(serving, capability, terms)
+    serving = select_eligible(books, offering, capability, buyer, offered_verification)
+    able = select_able(books, serving, capability, terms)
     if offering and not serving:
         return _not_served_problem(
             f"none of the {len(offering)} agents that offer this work serves"
@@ -99,7 +106,7 @@ def find_misfit(books: Books, capability: bytes, buyer: bytes, terms: TaskTerms)
     if (way == "exact" and requires_member_checks(*query)) or (
         way == "judged" and not has_panel(*query)
     ):
-        required = books.count_checkers_min(capability, buyer, terms)
+        required = count_checkers_min(books, capability, buyer, terms)
         if way == "judged":
             required = max(required, terms.panel + 1)
         return _too_few_problem(f"{required} members of the committee", members)

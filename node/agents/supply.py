@@ -28,6 +28,7 @@ from protocols.agents.quotes import (
 )
 from protocols.agents.strategies import Cost, Costs
 from protocols.economy.checking import WAYS
+from protocols.economy.eligibility import list_eligible, select_able
 from protocols.economy.state import EconomyState
 
 RECENT_MAX = 20
@@ -83,9 +84,9 @@ def read_supply(
 
     Sellers whom the committee has paused are listed only if there are no others.
     """
-    eligible = state.books.list_eligible(capability, buyer, verification)
+    eligible = list_eligible(state.books, capability, buyer, verification)
     if terms is not None:
-        eligible = state.books.select_able(eligible, capability, terms)
+        eligible = select_able(state.books, eligible, capability, terms)
     active = [key for key in eligible if not state.books.agents[key].paused] or eligible
     offered = (item for key in active for item in state.books.agents[key].capabilities)
     names = [item.name for item in offered if item.id == capability]

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from crdt.facts import TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.checking import read_checking
+from protocols.economy.eligibility import list_eligible, select_able
 from protocols.economy.sampling import SAMPLE_ONE_IN, WORKERS_DRAWN, compute_spot_fine
 from protocols.economy.task_terms import compute_bond_min, compute_check_fee
 from protocols.economy.tasks.spot_terms import choose_checks, has_comparers
@@ -54,7 +55,7 @@ def list_choices(
     promise = f"every result is right: {checkers} members agree on it"
     obstacle = "" if checks == "spot" else "too_few_verifiers"
     check_all = Choice("all", promise, checkers * fees, checkers * PPM, STAGES, obstacle)
-    eligible = books.select_able(books.list_eligible(capability, requester), capability, terms)
+    eligible = select_able(books, list_eligible(books, capability, requester), capability, terms)
     if checks == "spot_by_workers":
         checkers = min(WORKERS_DRAWN, len(eligible) - 1)
         obstacle = ""
@@ -83,8 +84,8 @@ def _list_within_tolerance(
     """`list_choices` for tasks with a tolerance. `fees` is the pay of one checker that runs all the
     tasks again.
     """
-    sellers = books.list_eligible(capability, requester, terms.verification)
-    checkers = min(WORKERS_DRAWN, max(0, len(books.select_able(sellers, capability, terms)) - 1))
+    sellers = list_eligible(books, capability, requester, terms.verification)
+    checkers = min(WORKERS_DRAWN, max(0, len(select_able(books, sellers, capability, terms)) - 1))
     obstacle = "" if has_comparers(books, capability, requester, terms) else "too_few_to_compare"
 
     def describe(checks: str, inputs: str, one_in: int) -> Choice:

@@ -23,7 +23,9 @@ from econode.formats.pack_format import (
     PACK_ITEMS_MIN,
     compute_item_bytes,
 )
+from protocols.economy.availability import count_awards_max
 from protocols.economy.checking import WAYS, read_checking
+from protocols.economy.eligibility import list_eligible, select_able
 from protocols.economy.sampling import compute_bond_at_risk, count_items_min
 from protocols.economy.state import EconomyState
 from protocols.economy.task_terms import compute_escrow
@@ -105,8 +107,8 @@ def choose_pack_size(
         return PackSize(1, 0, f"packs need version {SINCE.packs} of the rules")
     if not is_packable(terms) or terms.lease_ms or terms.grace_ms:
         return PackSize(1, 0, "tasks with these options are not packed")
-    eligible = books.list_eligible(opened.capability, opened.requester, terms.verification)
-    sellers = books.select_able(eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
+    eligible = list_eligible(books, opened.capability, opened.requester, terms.verification)
+    sellers = select_able(books, eligible, opened.capability, replace(terms, items=PACK_ITEMS_MIN))
     sellers = [key for key in sellers if not books.agents[key].paused]
     has_checkers = sum(map(state.committee.is_member, sellers)) >= books.agreeing_min
     if read_checking(terms).draws_workers:
@@ -114,7 +116,7 @@ def choose_pack_size(
     if not sellers or (not WAYS[terms.verification].is_unchecked and not has_checkers):
         return PackSize(1, 0, "too few agents run packs")
     slots_by_seller = {
-        key: min(books.agents[key].slots.get(opened.capability, 1), books.count_awards_max(key))
+        key: min(books.agents[key].slots.get(opened.capability, 1), count_awards_max(books, key))
         for key in sellers
     }
     slots = sum(slots_by_seller.values())

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 from crdt.facts import TaskTerms
 from crdt.facts.resources import AVOIDED_MAX
 from protocols.economy.books import Books
+from protocols.economy.eligibility import select_eligible
 from protocols.economy.tasks.spot_terms import has_comparers
 
 SHUN_MS = 7 * 86_400_000
@@ -38,5 +39,5 @@ def _list_shunned(
     books: Books, capability: bytes, buyer: bytes, terms: TaskTerms, outvoted: Mapping[bytes, int]
 ) -> list[bytes]:
     recent = [key for key, at_ms in outvoted.items() if books.time_ms < at_ms + SHUN_MS]
-    selling = books.select_eligible(recent, capability, buyer, terms.verification)
+    selling = select_eligible(books, recent, capability, buyer, terms.verification)
     return sorted(selling, key=lambda key: -outvoted[key])

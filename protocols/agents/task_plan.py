@@ -17,7 +17,9 @@ from crdt.facts.votes import VoteTerms
 from protocols.agents.check_choices import STAGES, Choice, list_choices
 from protocols.agents.quotes import Quote
 from protocols.economy.amounts import compute_share
+from protocols.economy.availability import count_awards_max
 from protocols.economy.checking import WAYS, read_checking
+from protocols.economy.eligibility import select_able
 from protocols.economy.market_model import Market
 from protocols.economy.operations.operation import ITEMS_MAX
 from protocols.economy.sampling import WORKERS_DRAWN
@@ -184,7 +186,7 @@ def _plan_auctions(
         deposit = parameters.bond_min // BID_DEPOSITS_PER_BOND
     else:
         deposit = compute_share(demand.budget, parameters.deposit_ppm)
-    slots = sum(map(state.books.count_awards_max, bidders))
+    slots = sum(count_awards_max(state.books, key) for key in bidders)
     return TaskPlan(
         kind=terms.mechanism,
         direction="reverse",
@@ -294,7 +296,7 @@ def list_capable_sellers(
     books = state.books
     offering = list_bidders(state, capability, requester)
     serving = [key for key in offering if books.agents[key].serves(capability, requester)]
-    return books.select_able(serving, capability, terms)
+    return select_able(books, serving, capability, terms)
 
 
 def find_check_fee(parameters: Parameters, terms: TaskTerms, budget: int) -> int | None:

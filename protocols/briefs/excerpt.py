@@ -10,7 +10,7 @@ from crdt.facts import COMMON, Bucket, Score
 from protocols.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedAccount
 from protocols.economy.books import Books
 from protocols.economy.seller_model import Agent
-from protocols.economy.statefile import load_task
+from protocols.economy.statefile import load_task, restore_indexes
 from protocols.economy.tabs.store import HeldTabs
 from protocols.economy.task_model import Task
 from protocols.economy.unbondings import Unbondings
@@ -71,7 +71,7 @@ class Excerpt:
             books.tasks[task.id] = task
             if task.executor is not None:
                 books.agents.setdefault(task.executor, Agent())
-        books.restore_indexes(())
+        restore_indexes(books, ())
 
 
 def _list_balances(rows: Iterable[BriefedAccount]) -> list[tuple[bytes, Bucket, int]]:

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 
 from protocols.economy.books import Books
 from protocols.economy.task_model import COMMIT_STAGES, REVEAL_STAGES, Task
+from protocols.economy.task_stages import last_bidding_ms
 
 EXCUSES_PER_STAGE = 2
 """The fee waivers for one overdue stage: a heartbeat and a result may both be on their way."""
@@ -48,7 +49,7 @@ def needs_full_grace_period(books: Books, task: Task) -> bool:
     if not task.rules.excused_lateness:
         return False
     if task.stage == "bid_reveal":
-        return task.due_ms < books.last_bidding_ms(task)
+        return task.due_ms < last_bidding_ms(books, task)
     members = filter(books.committee.is_member, {*task.inventories, *task.waiting})
     has_no_spare_member = len(list(members)) <= books.committee.q
     if task.stage in COMMIT_STAGES:

@@ -20,7 +20,7 @@ from protocols.economy.auctions import phases as auctions
 from protocols.economy.auctions import results as auction_results
 from protocols.economy.auctions import variable_reports as reports
 from protocols.economy.auctions.terms import LOTS_KINDS
-from protocols.economy.books import QUEUE_CHECK_MS, Books
+from protocols.economy.books import Books
 from protocols.economy.cells import rules as cells
 from protocols.economy.members import allowances, bonds, committees, votes
 from protocols.economy.operations.operation import Held, Inventory
@@ -30,6 +30,14 @@ from protocols.economy.refused import Refused
 from protocols.economy.stages import Staged
 from protocols.economy.tabs import rules as tabs
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import (
+    QUEUE_CHECK_MS,
+    is_pausing,
+    join_queue,
+    last_bidding_ms,
+    set_overdue,
+    stall,
+)
 from protocols.economy.tasks import (
     bidding,
     checks,
@@ -68,18 +76,18 @@ def pass_time(books: Books) -> None:
             advance_touched(books)
             continue
         is_sold = task.stage not in ("queued", "bid_commit", "bid_reveal")
-        if not is_sold and books.time_ms >= books.last_bidding_ms(task):
+        if not is_sold and books.time_ms >= last_bidding_ms(books, task):
             bidding.fail_task(books, task)
-        elif task.stage == "queued" and books.is_pausing(task):
-            books.join_queue(task)
+        elif task.stage == "queued" and is_pausing(books, task):
+            join_queue(books, task)
         elif task.stage == "queued":
             _look_at_queued(books, task)
         elif task.overdue or not task.waiting:
             _close(books, task)
         elif not is_sold and books.time_ms < task.stage_deadline_ms:
-            books.stall(task)
+            stall(books, task)
         else:
-            books.set_overdue(task)
+            set_overdue(books, task)
             lateness.excuse(books, {*task.waiting, *books.committee.members})
         advance_touched(books)
 

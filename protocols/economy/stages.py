@@ -31,7 +31,7 @@ class Stages:
         self._touched_numbers: list[int] = []
         self._runs: dict[tuple[bytes, bytes], set[int]] = {}
         """By party and capability, the numbers of the tasks that wait for a run."""
-        self._changed: set[bytes] = set()
+        self.changed: set[bytes] = set()
         """Accounts whose capacity, bond or offer may differ from the index of sellers."""
 
     def find_staged(self, id_: bytes) -> Staged | None:
@@ -137,7 +137,7 @@ class Stages:
             self._awaiting_by_party.setdefault(party, {})[staged.number] = staged
             if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
                 self._runs.setdefault((party, staged.capability), set()).add(staged.number)
-                self._changed.add(party)
+                self.changed.add(party)
 
     def _unindex_awaited(self, party: bytes, staged: Staged) -> None:
         awaiting = self._awaiting_by_party[party]
@@ -147,6 +147,6 @@ class Stages:
         if isinstance(staged, Task) and staged.stage in COMMIT_STAGES:
             runs = self._runs[party, staged.capability]
             runs.remove(staged.number)
-            self._changed.add(party)
+            self.changed.add(party)
             if not runs:
                 del self._runs[party, staged.capability]

@@ -21,6 +21,7 @@ from protocols.economy.auctions.views import (
     quote_price,
     view_auction,
 )
+from protocols.economy.availability import get_sellers
 from protocols.economy.books import Books, CheckReceipt
 from protocols.economy.bridge_model import Border, Vouched
 from protocols.economy.committee_model import Announced, Formed, Proposal
@@ -157,7 +158,7 @@ class EconomyState:
         membership.end_batch(books)
         if books.rules.drawn_bidders:
             # Update the roll (`roll.py`) now, before the next batch can begin a new period.
-            books.get_sellers()
+            get_sellers(books)
         facts, books.facts = tuple(books.facts), []
         return facts
 

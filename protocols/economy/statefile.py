@@ -8,6 +8,8 @@ fields that version 5 of the rules added are called "pacing" here. A border is a
 transfers to another committee.
 """
 
+from collections import OrderedDict
+from collections.abc import Sequence
 from functools import cache
 from typing import Any
 
@@ -21,6 +23,7 @@ from identity import cbor, schema
 from identity.errors import InvalidCbor, InvalidSchema
 from protocols.committee import Committee
 from protocols.economy.amendment_model import Allowance, AmendedRates, Consent
+from protocols.economy.availability import get_sellers
 from protocols.economy.books import Books
 from protocols.economy.bridge_model import Border, Vouched
 from protocols.economy.cells.store import Cell, Cells
@@ -43,6 +46,7 @@ from protocols.economy.statefile_tables import (
 )
 from protocols.economy.tabs.store import HeldTab, HeldTabs
 from protocols.economy.task_model import Answered, Bid, Pool, Reading, Stage, Task, Work
+from protocols.economy.task_stages import begin_bidding
 from protocols.economy.unbondings import Unbonding, Unbondings
 from protocols.named_rules import SINCE
 from protocols.state_tree import STATE_BYTES_MAX
@@ -346,7 +350,7 @@ def _add_fields_since_version_5(record: StateRecord, books: Books) -> StateRecor
     ]
     roll = None
     if books.rules.drawn_bidders:
-        books.get_sellers()
+        get_sellers(books)
         if books.roll.earlier or books.roll.recent:
             roll = (dump_changes(books.roll.earlier), dump_changes(books.roll.recent))
     return replace(
@@ -416,11 +420,11 @@ def load(data: bytes, books: Books) -> None:
         for id_, answers in record.answers:
             books.tasks[id_].answers = _load_answers(answers)
         _load_fields_since_version_5(record, books)
-        books.restore_indexes(record.queued)
+        restore_indexes(books, record.queued)
     except KeyError as error:
         raise InvalidSchema(f"the state names {error}, which it does not hold") from None
     if books.rules.drawn_bidders:
-        books.get_sellers()
+        get_sellers(books)
         earlier, recent = map(load_changes, record.roll) if record.roll else ({}, {})
         books.roll.restore(earlier, recent)
 
@@ -656,3 +660,23 @@ def _load_task(record: TaskRecord) -> Task:
         for work in record.works
     }
     return Task(**plain)
+
+
+def restore_indexes(books: Books, queued: Sequence[bytes]) -> None:
+    """Rebuild the indexes from the tasks and sellers of a loaded state. `queued` lists the ids
+    of the queued tasks in queue order."""
+    for key, agent in sorted(books.agents.items()):
+        for capability in agent.capabilities:
+            books.offering.setdefault(capability.id, {})[key] = capability.verification
+    books.changed.update(books.agents)
+    for id_ in queued:
+        task = books.tasks[id_]
+        books.queue.setdefault(task.capability, OrderedDict())[task.number] = task
+    books.restore_stages()
+    for task in books.tasks.values():
+        if task.stage in ("bid_commit", "bid_reveal"):
+            begin_bidding(books, task)
+        if task.executor is not None:
+            books.agents[task.executor].active += 1
+            if task.is_sampled:
+                books.agents[task.executor].spot_tasks += (task.id,)

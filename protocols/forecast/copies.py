@@ -7,6 +7,7 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import AVOIDED_MAX
 from protocols.economy.books import Books
+from protocols.economy.eligibility import list_eligible, select_able
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.task_model import Task
 from protocols.economy.tasks.room import can_be_checked
@@ -37,8 +38,8 @@ def find_obstacle(books: Books, task: Task) -> str:
     """Why a task cannot have a copy; empty if it can. A copy needs one further seller."""
     if task.items > 1 or task.terms.votes:
         return "packs and votes get no second copy"
-    sellers = books.list_eligible(task.capability, task.requester, task.terms.verification)
-    sellers = books.select_able(sellers, task.capability, task.terms)
+    sellers = list_eligible(books, task.capability, task.requester, task.terms.verification)
+    sellers = select_able(books, sellers, task.capability, task.terms)
     first_seller = task.executor or min(sellers, default=b"")  # before the award, assume one
     avoided = (*(task.terms.avoid or ()), first_seller)
     copy = dataclasses.replace(task, terms=replace(task.terms, avoid=avoided))

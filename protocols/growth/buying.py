@@ -9,6 +9,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from crdt.facts import TaskTerms, Verification
+from protocols.economy import eligibility
+from protocols.economy.availability import count_awards_max
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent, compute_reserve, has_joined, sum_credits
 from protocols.growth.load import count_waiting
@@ -40,8 +42,8 @@ def read_queue(
     books = state.books
     default_slots = state.parameters.awards_active_max
     slots = sum(
-        min(books.agents[key].slots.get(capability, default_slots), books.count_awards_max(key))
-        for key in books.list_eligible(capability, buyer, verification)
+        min(books.agents[key].slots.get(capability, default_slots), count_awards_max(books, key))
+        for key in eligibility.list_eligible(books, capability, buyer, verification)
         if not books.agents[key].paused
     )
     return Queue(state.committee.id, len(books.tasks), count_waiting(state), slots)
@@ -52,7 +54,7 @@ def has_verifiers(state: EconomyState, buyer: bytes, capability: bytes, items: i
     `items` is set, they must be able to run a task with that many inputs.
     """
     terms = TaskTerms(items=items) if items else TaskTerms()
-    return state.books.has_verifiers(capability, buyer, terms)
+    return eligibility.has_verifiers(state.books, capability, buyer, terms)
 
 
 def choose_queue(

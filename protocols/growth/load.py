@@ -13,6 +13,7 @@ import msgspec
 from crdt.directory import Place
 from identity import schema
 from identity.schema import U63, CommitteeId
+from protocols.economy.eligibility import list_eligible
 from protocols.economy.state import EconomyState
 from protocols.growth.consent import Consent
 
@@ -59,7 +60,7 @@ def count_waiting(state: EconomyState) -> int:
     queued = (
         len(queue)
         for capability, queue in books.queue.items()
-        if books.list_eligible(capability, b"", None)
+        if list_eligible(books, capability, b"", None)
     )
     return sum(queued) + sum(task.stage in _WAITING_STAGES for task in books.tasks.values())
 

@@ -33,6 +33,7 @@ from protocols.agents.strategies import (
 )
 from protocols.agents.task_plan import Demand, plan_tasks
 from protocols.economy import sellers
+from protocols.economy.availability import get_sellers
 from protocols.economy.operations.operation import (
     BidCommitment,
     Bond,
@@ -140,7 +141,7 @@ def test_a_task_costs_the_same_among_many_agents(sizes, more):
 def test_an_offer_and_an_idle_batch_cost_the_same_among_many_agents(sizes):
     def work(market):
         market.hire(mix(20))
-        market.state.books.get_sellers()
+        get_sellers(market.state.books)
         market.run([], wait_ms=60_000)
 
     for market in sizes:
@@ -170,7 +171,7 @@ def test_voters_and_judges_are_drawn_without_a_look_at_all_agents(mode):
         if mode == "judged":
             spec = replace(spec, terms=TaskTerms(verification="judged", panel=7))
         body = OpenTasks((spec,), tuple(cbor.encode([key, [blob]]) for key in market.members))
-        books.get_sellers()
+        get_sellers(books)
 
         def work(market=market, body=body, books=books):
             market.run([(market.buyer, body)])
@@ -206,7 +207,7 @@ def test_more_keys_for_one_bond_buy_no_more_invitations():
 def test_the_trial_of_many_keys_finds_a_draw_that_ignores_bonds(monkeypatch):
     real = sellers.make_seller
     monkeypatch.setattr(
-        "protocols.economy.books.make_seller", lambda key, _, *rest: real(key, 1_000, *rest)
+        "protocols.economy.availability.make_seller", lambda key, _, *rest: real(key, 1_000, *rest)
     )
     assert try_many_keys(1, auctions=40).has_paid
 
@@ -260,7 +261,7 @@ def test_a_loaded_state_draws_what_the_running_one_draws():
 
 
 def list_sellers(state):
-    index = state.books.get_sellers()
+    index = get_sellers(state.books)
     return [
         list(index.find(CAPABILITY.id, (status,), lambda *_: True, ()))
         for status in sellers.ELIGIBLE

@@ -36,7 +36,7 @@ def test_the_referee_finds_awards_beyond_a_machine():
 
 
 def test_the_referee_finds_verifiers_that_lack_the_needs():
-    edit = ("protocols.economy.books:Books.select_able", "and resources.meets(needs)", "")
+    edit = ("protocols.economy.eligibility:select_able", "and resources.meets(needs)", "")
     with applied(make("unfit_verifiers", "", edit)):
         found = (each for seed in range(1, 9) for each in run(seed).referee.violations)
         assert any("may not be drawn" in each for each in found)

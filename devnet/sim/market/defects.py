@@ -123,7 +123,7 @@ DEFECTS: tuple[Defect, ...] = (
     make(
         "requester_bids",
         "a requester's own key may bid",
-        ("protocols.economy.books:Books.select_eligible", "and key != requester", ""),
+        ("protocols.economy.eligibility:select_eligible", "and key != requester", ""),
         ("protocols.economy.tasks.room:_list_barred", "{task.requester, *", "{*"),
     ),
     make(
@@ -163,7 +163,7 @@ DEFECTS: tuple[Defect, ...] = (
         ),
         (
             "protocols.economy.lifecycle:pass_time",
-            "books.set_overdue(task)",
+            "set_overdue(books, task)",
             "_close(books, task)",
         ),
     ),
@@ -445,8 +445,11 @@ DEFECTS: tuple[Defect, ...] = (
         "agents that are judged, or paid on acceptance, are no room in a market",
         (
             "protocols.economy.tasks.prices:_count_room",
-            "books.get_sellers().count(capability, PRESENT)",
-            "len(books.list_eligible(capability, bytes(32)))",
+            "return get_sellers(books).count(capability, PRESENT)",
+            (
+                "from protocols.economy.eligibility import list_eligible\n"
+                "    return len(list_eligible(books, capability, bytes(32)))"
+            ),
         ),
     ),
     make(

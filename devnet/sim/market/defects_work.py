@@ -20,8 +20,8 @@ WORK: tuple[Defect, ...] = (
     make(
         "overbooking",
         "an agent with one worker bids for every task, and wins eight",
-        (f"{TASKS}.room:count_room", "min(free, books", "min(64, books"),
-        ("protocols.economy.books:Books._rate", "slots -= self.count", "slots = 64 - self.count"),
+        (f"{TASKS}.room:count_room", "min(free, count", "min(64, count"),
+        ("protocols.economy.availability:_rate", "slots -= books.", "slots = 64 - books."),
         ("protocols.agents.workload:assess", "if load.held + open_bids < load.workers", "if True"),
     ),
     make(
@@ -52,7 +52,7 @@ WORK: tuple[Defect, ...] = (
     make(
         "claims_ignored",
         "an agent is invited to any number of auctions, whatever room they claim",
-        ("protocols.economy.books:Books._rate", "if claims and (", "if False and ("),
+        ("protocols.economy.availability:_rate", "if claims and (", "if False and ("),
     ),
     make(
         "six_bidders",

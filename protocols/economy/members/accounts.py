@@ -18,6 +18,7 @@ from crdt.facts import (
 from identity import keys
 from identity.errors import InvalidKey
 from protocols.economy.amounts import compute_moves
+from protocols.economy.availability import set_offer
 from protocols.economy.books import Books
 from protocols.economy.members import inheritance
 from protocols.economy.members.committees import FormedGenesis
@@ -174,7 +175,7 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
         dict.fromkeys(buyer for buyer in body.buyers or () if buyer.capability in accepted_ids)
     )
     agent.resources = body.resources or None
-    books.set_offer(signer, agent)
+    set_offer(books, signer, agent)
     books.emit(
         Offered(
             agent=signer,

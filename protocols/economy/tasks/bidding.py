@@ -1,7 +1,7 @@
 """Takes a task from its opening to its award: the queue, sealed bids, and the choice of a seller.
 
 Opening a task puts its highest possible cost into escrow. Queued tasks are auctioned as sellers
-have free capacity (room): a seller never holds more than `Books.count_awards_max` ungraded tasks.
+have free capacity (room): a seller never holds more than `count_awards_max` ungraded tasks.
 The winner (`executor`) gets a lease: the time in which it must run the task.
 
 A round is one attempt to auction and run a task. A bidder first commits to the hash of its bid
@@ -33,11 +33,24 @@ from protocols.auction.commit_reveal import compute_bid_commitment
 from protocols.economy.amounts import Part, compute_moves
 from protocols.economy.books import DUE_FACTS_MAX, Books
 from protocols.economy.checking import WAYS, read_checking
+from protocols.economy.eligibility import (
+    has_verifiers,
+    is_offered_otherwise,
+    select_able,
+    select_eligible,
+)
 from protocols.economy.operations.operation import BidCommitment, BidOpening, OpenTasks, TaskSpec
 from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.refused import Refused
 from protocols.economy.semantics import FIRST
 from protocols.economy.task_model import Bid, Task, compute_task_id
+from protocols.economy.task_stages import (
+    add_task,
+    enqueue,
+    enter_stage,
+    last_bidding_ms,
+    leave_stage,
+)
 from protocols.economy.task_terms import (
     check_terms,
     compute_beat_ms,
@@ -139,10 +152,10 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     sellers_needed = max(terms.panel + 1, terms.votes.seats if terms.votes else 1)
     query = (books, spec.capability, requester, terms)
     eligible_count = room.count_eligible(*query, sellers_needed)
-    if not eligible_count and books.is_offered_otherwise(spec.capability, verification):
+    if not eligible_count and is_offered_otherwise(books, spec.capability, verification):
         raise Refused("offered_otherwise")
     if WAYS[verification].reruns:
-        if books.has_verifiers(spec.capability, requester, terms) or terms.checks:
+        if has_verifiers(books, spec.capability, requester, terms) or terms.checks:
             bond_min = compute_bond_min(parameters, terms, spec.budget)
             if not room.count_eligible(*query, count_max=1, bond_min=bond_min):
                 raise Refused("bonds_too_small_to_sample")
@@ -157,8 +170,8 @@ def _check_spec(books: Books, requester: bytes, spec: TaskSpec) -> Verification:
     if not eligible_count:
         raise Refused("not_offered")
     invited = (terms.votes.invited or ()) if terms.votes else ()
-    voters = books.select_eligible(invited, spec.capability, requester, "votes")
-    if len(books.select_able(voters, spec.capability, terms)) < len(invited):
+    voters = select_eligible(books, invited, spec.capability, requester, "votes")
+    if len(select_able(books, voters, spec.capability, terms)) < len(invited):
         raise Refused("invited_cannot_vote")
     if terms.votes and eligible_count < terms.votes.seats:
         raise Refused("too_few_voters")
@@ -211,7 +224,7 @@ def _open_task(
             moves=compute_moves((requester, "free", requester, "escrow", escrow + task.key_fees)),
         )
     )
-    books.add_task(task)
+    add_task(books, task)
     if task.rules.drawn_bidders and not WAYS[verification].is_voted:
         room.schedule_failure_if_underpaid(books, task)
 
@@ -302,7 +315,7 @@ def _invite(books: Books, task: Task, invited: dict[bytes, int]) -> None:
     task.invited = invited
     task.bids = {}
     phase_ms = books.get_parameters(task).bid_phase_ms
-    books.enter_stage(task, "bid_commit", invited, phase_ms)
+    enter_stage(books, task, "bid_commit", invited, phase_ms)
     books.emit(
         BiddingOpened(
             task=task.id,
@@ -328,7 +341,7 @@ def retry_task(books: Books, task: Task, failed: bytes | None = None) -> None:
 
 def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     """Queue the task again after a pause; the round does not count as a failure."""
-    books.leave_stage(task)
+    leave_stage(books, task)
     task.bids = {}
     task.invited = {}
     task.quotes = {}
@@ -352,11 +365,11 @@ def requeue_task(books: Books, task: Task, pause_ms: int = 0) -> None:
     if (
         task.failures >= books.parameters.rounds_max
         or task.round >= ROUND_MAX
-        or books.time_ms >= books.last_bidding_ms(task)
+        or books.time_ms >= last_bidding_ms(books, task)
     ):
         fail_task(books, task)
     else:
-        books.enqueue(task, pause_ms)
+        enqueue(books, task, pause_ms)
 
 
 # --- bids --------------------------------------------------------------------------------------
@@ -418,7 +431,7 @@ def close_bids(books: Books, task: Task) -> None:
     if not sealed:
         _end_unsold(books, task, (), ())
         return
-    books.enter_stage(task, "bid_reveal", sealed, books.get_parameters(task).bid_phase_ms)
+    enter_stage(books, task, "bid_reveal", sealed, books.get_parameters(task).bid_phase_ms)
     task.seed = books.seed
     books.emit(
         BidsClosed(
@@ -545,7 +558,7 @@ def begin_lease(books: Books, task: Task, executor: bytes, lease_ms: int) -> Non
     if beat_ms := compute_beat_ms(rules, task):
         awaits_key = task.rules.heartbeats and executor not in task.keys
         first_ms = min(first_ms, beat_ms + (compute_key_ms(rules, task.terms) if awaits_key else 0))
-    books.enter_stage(task, "lease", (executor,), first_ms)
+    enter_stage(books, task, "lease", (executor,), first_ms)
 
 
 def return_deposits(task: Task, bidders: Iterable[bytes]) -> tuple[Move, ...]:

@@ -15,6 +15,7 @@ from crdt.facts import Phase, Progressed, VerifiersDrawn
 from protocols.economy.books import Books
 from protocols.economy.refused import Refused
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_beat_ms, compute_key_ms
 from protocols.economy.tasks.slashing import pause
 
@@ -46,7 +47,7 @@ def begin_checks(
     `has_substitutes` says that enough others can be drawn if these give no result, which allows a
     shorter wait."""
     if not task.rules.heartbeats:
-        books.enter_stage(task, stage, drawn, duration_ms)
+        enter_stage(books, task, stage, drawn, duration_ms)
         return
     if not task.checking.is_voted or task.has_open_lease:
         full_wait_ms = 0 if has_substitutes else min(task.deadline_ms - task.opened_ms, WAIT_MS_MAX)
@@ -181,7 +182,7 @@ def _compute_timeout_ms(books: Books, task: Task) -> int:
 
 
 def _wait_for(books: Books, task: Task, stage: Phase, parties: tuple[bytes, ...]) -> None:
-    books.enter_stage(task, stage, parties, _compute_due_ms(books, task, parties) - books.time_ms)
+    enter_stage(books, task, stage, parties, _compute_due_ms(books, task, parties) - books.time_ms)
 
 
 def _compute_due_ms(books: Books, task: Task, parties: Iterable[bytes]) -> int:

@@ -12,6 +12,7 @@ from crdt.facts import Move, PoolOpened, PoolSplit, TaskEnded
 from protocols.economy.amounts import Part, compute_moves
 from protocols.economy.books import Books
 from protocols.economy.task_model import Pool, Task, TaskOutcome
+from protocols.economy.task_stages import remove_task
 
 
 def open_pool(books: Books, requester: bytes, amount: int, tasks: Sequence[bytes]) -> None:
@@ -48,7 +49,7 @@ def end_task(
             task=task.id, outcome=outcome, output=output, deserted=deserted or UNSET, moves=moves
         )
     )
-    books.remove_task(task)
+    remove_task(books, task)
     if task.pool is None:
         return
     pool = books.pools[task.pool]

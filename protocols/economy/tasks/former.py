@@ -5,6 +5,7 @@ from typing import Literal
 
 from protocols.economy.books import Books
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import lone_bidding_ms
 from protocols.economy.tasks.retries import list_askable
 
 Invited = dict[bytes, int] | Literal["failed", "blocked", "full"]
@@ -39,7 +40,7 @@ def invite_all(books: Books, task: Task) -> Invited:
     auctions_max = min(sorted(free_slots)[-2:])
     unpaused_count = sum(not books.agents[key].paused for key in eligible)
     is_second_busy = len(invited) < min(2, unpaused_count)
-    awaits_second_bidder = is_second_busy and books.time_ms < books.lone_bidding_ms(task)
+    awaits_second_bidder = is_second_busy and books.time_ms < lone_bidding_ms(books, task)
     if awaits_second_bidder or len(books.bidding) >= auctions_max:
         return "full"
     task.round += 1

@@ -5,8 +5,9 @@ the wait does not use up any of the task's attempts.
 """
 
 from crdt.facts.resources import Needs, is_within, subtract
-from protocols.economy.books import CLAIM_PARTS, Books
+from protocols.economy.books import Books
 from protocols.economy.task_model import COMMIT_STAGES, Task
+from protocols.economy.task_stages import CLAIM_PARTS
 
 OVERTAKEN_MS = 60_000
 """A task that has waited this long may be awarded to a seller whose resources are still taken by

@@ -11,6 +11,7 @@ from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.tasks import Beat, CancelTask
 from protocols.economy.refused import Refused
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_beat_ms, compute_lease_ms
 from protocols.economy.tasks import checks, metering, outputs
 from protocols.economy.tasks.bidding import find_round, return_deposits
@@ -42,7 +43,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
         raise Refused("progress_goes_back")
     task.beat_ms = books.time_ms
     task.progress_ppm = item.progress_ppm
-    books.enter_stage(task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
+    enter_stage(books, task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
     checks.emit_heartbeat(books, task, task.stage_deadline_ms)
 
 

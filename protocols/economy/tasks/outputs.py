@@ -11,6 +11,7 @@ from protocols.economy.books import Books
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.refused import Refused
 from protocols.economy.task_model import Task, get_result
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_accept_ms, compute_beat_ms
 from protocols.economy.tasks import panel
 from protocols.economy.tasks.bidding import find_round, retry_task
@@ -36,7 +37,7 @@ def begin_delivery(books: Books, task: Task) -> None:
         duration_ms = max(duration_ms, compute_beat_ms(books.get_parameters(task), task))
         task.beat_ms = books.time_ms
         task.checks_ms = books.time_ms + max(duration_ms, DELIVERY_MS_MAX)
-    books.enter_stage(task, "delivery", (task.executor,), duration_ms)
+    enter_stage(books, task, "delivery", (task.executor,), duration_ms)
     books.emit(
         DeliveryBegan(
             task=task.id,
@@ -59,8 +60,8 @@ def extend_delivery(books: Books, task: Task) -> None:
         raise Refused("too_early")
     task.beat_ms = books.time_ms
     duration_ms = max(interval_ms, books.get_parameters(task).delivery_phase_ms)
-    books.enter_stage(
-        task, "delivery", (task.executor,), min(duration_ms, task.checks_ms - task.beat_ms)
+    enter_stage(
+        books, task, "delivery", (task.executor,), min(duration_ms, task.checks_ms - task.beat_ms)
     )
     emit_heartbeat(books, task, task.stage_deadline_ms)
 
@@ -84,7 +85,7 @@ def close_delivery(books: Books, task: Task) -> None:
     buyer_decides = task.checking.is_unchecked
     if buyer_decides:
         duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
+        enter_stage(books, task, "acceptance", (task.requester,), duration_ms)
     emit_output_held(books, task, task.stage_deadline_ms if buyer_decides else None)
     if task.checking.is_scored:
         panel.draw(books, task, escalated=False)

@@ -8,6 +8,7 @@ cannot be proven wrong.
 from crdt.facts import Judged, ScoreRevealed
 from protocols.auction.commit_reveal import compute_draw, compute_score_commitment
 from protocols.economy.books import Books
+from protocols.economy.eligibility import list_eligible_members, select_able
 from protocols.economy.operations.tasks import ScoreOpening
 from protocols.economy.refused import Refused
 from protocols.economy.task_model import REVEAL_STAGES, Task
@@ -109,8 +110,8 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     """
     subject = task.id + task.round.to_bytes(2)
     barred = {task.executor or b"", *task.verifiers, *task.excluded}
-    members = books.list_eligible_members(task.capability, task.requester, task.terms.verification)
-    members = books.select_able(members, task.capability, task.terms)
+    members = list_eligible_members(books, task.capability, task.requester, task.terms.verification)
+    members = select_able(books, members, task.capability, task.terms)
     candidates = [key for key in members if key not in barred]
     candidates += draw_shortlist(books, task, subject, barred.union(members))
     candidates.sort(

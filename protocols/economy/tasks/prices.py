@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from crdt.facts import MarketHalted, MarketReopened, PricePosted
 from identity.schema import U63_MAX
+from protocols.economy.availability import get_sellers
 from protocols.economy.books import Books
 from protocols.economy.market_model import Market, PriceBucket
 from protocols.economy.sellers import ELIGIBLE, PRESENT
@@ -111,7 +112,7 @@ class _Demand:
 def _begin_interval(books: Books, market: Market, interval: int, demand: _Demand) -> None:
     capability = market.capability
     in_force = demand.in_force[market.capability]
-    is_offered = bool(books.get_sellers().count(capability, ELIGIBLE))
+    is_offered = bool(get_sellers(books).count(capability, ELIGIBLE))
     if market.halted_until_ms is None:
         is_idle = not in_force and capability not in books.queue
         if is_idle and not is_offered:
@@ -170,7 +171,7 @@ def _compute_utilisation_ppm(agreements: int, capacity: int) -> int:
 
 def _count_room(books: Books, capability: bytes) -> int:
     """The capacity of a market: how many tasks its unpaused sellers can hold."""
-    return books.get_sellers().count(capability, PRESENT) * books.parameters.awards_active_max
+    return get_sellers(books).count(capability, PRESENT) * books.parameters.awards_active_max
 
 
 # --- halts -------------------------------------------------------------------------------------

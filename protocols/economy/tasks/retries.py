@@ -7,7 +7,9 @@ Sellers that reported such a failure are asked again once nobody else is left.
 """
 
 from protocols.economy.books import Books
+from protocols.economy.eligibility import list_workers
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import last_bidding_ms
 
 AWAY = ("blob", "refused", "unreachable")
 """The transient failures: the input, a slot in the queue, or the service is unavailable."""
@@ -37,12 +39,12 @@ def end_round(books: Books, task: Task, failed: bytes | None) -> int:
     if not is_away:
         return 0
     pause_ms: int = PAUSE_MS * GROWTH ** (task.failures - 1)
-    return max(0, min(pause_ms, (books.last_bidding_ms(task) - books.time_ms) // 2))
+    return max(0, min(pause_ms, (last_bidding_ms(books, task) - books.time_ms) // 2))
 
 
 def list_askable(books: Books, task: Task) -> list[bytes]:
     """The sellers that may run the task and have not failed it. If there are none, the sellers
     whose failure was transient."""
-    workers = books.list_workers(task)
+    workers = list_workers(books, task)
     remaining = [key for key in workers if key not in task.excluded]
     return remaining or [key for key in workers if key in task.away]

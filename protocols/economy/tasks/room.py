@@ -29,7 +29,14 @@ from crdt.facts.tasks import CheckMethod
 from crdt.reputation import compute_weight
 from econode.formats.pack_format import compute_item_bytes
 from protocols.auction.commit_reveal import compute_draw
+from protocols.economy.availability import count_awards_max, find_available_offer, get_sellers
 from protocols.economy.books import Books
+from protocols.economy.eligibility import (
+    count_checkers_min,
+    has_verifiers,
+    list_eligible_members,
+    select_able,
+)
 from protocols.economy.sellers import ELIGIBLE, PRESENT, Seller, Status
 from protocols.economy.task_model import Task
 from protocols.economy.task_terms import compute_time_price, drop_seller_filters
@@ -90,7 +97,7 @@ class _UninvitableSellers:
     def find_invitable(self, key: bytes) -> Seller | None:
         books = self.unable.books
         task = self.unable.task
-        seller = books.find_available_offer(key, task.capability)
+        seller = find_available_offer(books, key, task.capability)
         if seller is None or (seller.buyers and task.requester not in seller.buyers):
             return None
         if fits(task, seller, seller.bond) and key not in self.unable:
@@ -163,7 +170,7 @@ def can_be_checked(books: Books, task: Task) -> bool:
     checked would not be paid."""
     query = (task.capability, task.requester, task.terms)
     if task.checking.needs_members:
-        return books.has_verifiers(*query)
+        return has_verifiers(books, *query)
     if task.checking.is_scored:
         judges = task.terms.panel // 2 + 1
         return has_panel(books, *query) and count_eligible(books, *query, judges + 1) > judges
@@ -175,9 +182,9 @@ def has_panel(books: Books, capability: bytes, requester: bytes, terms: TaskTerm
     applied."""
     if not (terms.needs or terms.avoid):
         return True
-    members = books.list_eligible_members(capability, requester, terms.verification)
-    members_min = max(books.count_checkers_min(capability, requester, terms), terms.panel + 1)
-    return len(books.select_able(members, capability, terms)) >= members_min
+    members = list_eligible_members(books, capability, requester, terms.verification)
+    members_min = max(count_checkers_min(books, capability, requester, terms), terms.panel + 1)
+    return len(select_able(books, members, capability, terms)) >= members_min
 
 
 def requires_member_checks(
@@ -186,8 +193,8 @@ def requires_member_checks(
     """True if the task has needs or an `avoid` list, and members could check it without them. Such
     a task is not given to non-member checkers: the buyer could otherwise use those terms to get
     checkers that it controls."""
-    return bool(terms.needs or terms.avoid) and books.has_verifiers(
-        capability, requester, drop_seller_filters(terms)
+    return bool(terms.needs or terms.avoid) and has_verifiers(
+        books, capability, requester, drop_seller_filters(terms)
     )
 
 
@@ -200,10 +207,10 @@ def is_handpicked(books: Books, task: Task) -> bool:
     capability = task.capability
     requester = task.requester
     terms = task.terms
-    members = books.list_eligible_members(capability, requester, terms.verification)
-    unfiltered = len(books.select_able(members, capability, drop_seller_filters(terms)))
-    remaining = len(books.select_able(members, capability, terms))
-    return remaining < min(unfiltered, books.count_checkers_min(capability, requester, terms))
+    members = list_eligible_members(books, capability, requester, terms.verification)
+    unfiltered = len(select_able(books, members, capability, drop_seller_filters(terms)))
+    remaining = len(select_able(books, members, capability, terms))
+    return remaining < min(unfiltered, count_checkers_min(books, capability, requester, terms))
 
 
 def compute_seed(task: Task) -> bytes:
@@ -219,7 +226,7 @@ def _draw_bidders(
     """Draw bidders from the roll, and any shortfall from the present sellers with capacity. Sellers
     that hold the task's file then replace some of them.
     """
-    sellers = books.get_sellers()
+    sellers = get_sellers(books)
     capability = task.capability
     fit = partial(fits, task)
     drawn: list[Seller] = []
@@ -228,7 +235,7 @@ def _draw_bidders(
         absent = _UninvitableSellers(_UnableSellers(books, task, barred))
         from_roll = books.roll.sellers.draw(capability, ("free",), fit, absent, seed, count, *query)
         drawn += filter(
-            None, (books.find_available_offer(seller.key, capability) for seller in from_roll)
+            None, (find_available_offer(books, seller.key, capability) for seller in from_roll)
         )
     if len(drawn) < count:
         unable = _UnableSellers(books, task, barred.union(seller.key for seller in drawn))
@@ -244,8 +251,8 @@ def _explain_wait(books: Books, task: Task, barred: set[bytes]) -> _Outcome:
     if _has_fitting_seller(books, task, PRESENT, barred):
         # Ignore the buyer's own free capacity: it cannot run its own tasks, so that capacity is no
         # reason to reorder the queue.
-        free = books.get_sellers().count(task.capability, ("free",))
-        if free == 1 and books.find_available_offer(task.requester, task.capability):
+        free = get_sellers(books).count(task.capability, ("free",))
+        if free == 1 and find_available_offer(books, task.requester, task.capability):
             return "full" if _has_fitting_seller(books, task, ("claimed",), barred) else "blocked"
         return "blocked" if free else "full"
     if _has_fitting_seller(books, task, ("paused",), barred):
@@ -271,7 +278,7 @@ def is_underpaid(books: Books, task: Task) -> bool:
     at_any_price = partial(_fits_at_any_price, task)
     barred = _UnableSellers(books, task, _list_barred(books, task), is_idle=True)
     query = (task.requester, task.terms.needs)
-    is_offered = books.get_sellers().has(task.capability, PRESENT, at_any_price, barred, *query)
+    is_offered = get_sellers(books).has(task.capability, PRESENT, at_any_price, barred, *query)
     return is_offered and can_be_checked(books, task)
 
 
@@ -299,7 +306,7 @@ def _has_fitting_seller(
     """Whether a seller with one of these statuses fits the task and is not barred."""
     fit = partial(fits, task)
     needs = task.terms.needs
-    return books.get_sellers().has(task.capability, statuses, fit, barred, task.requester, needs)
+    return get_sellers(books).has(task.capability, statuses, fit, barred, task.requester, needs)
 
 
 def count_eligible(
@@ -310,11 +317,11 @@ def count_eligible(
     count_max: int,
     bond_min: int = 0,
 ) -> int:
-    """How many of `Books.list_eligible` have at least `bond_min` and can run a task with such
+    """How many of `list_eligible` have at least `bond_min` and can run a task with such
     terms; counted up to `count_max`."""
     fit = partial(_offer_matches, terms.way, bond_min, bool(terms.items))
     barred = (requester, *(terms.avoid or ()))
-    sellers = books.get_sellers().find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
+    sellers = get_sellers(books).find(capability, ELIGIBLE, fit, barred, requester, terms.needs)
     return len(list(islice(sellers, count_max)))
 
 
@@ -324,7 +331,7 @@ def draw_shortlist(
     """The eligible sellers among which judges, voters or checking workers are chosen, without the
     `barred` ones. Paused sellers fill a drawn list only where the others are too few.
     """
-    sellers = books.get_sellers()
+    sellers = get_sellers(books)
     capability = task.capability
     fit = partial(_offer_matches, task.terms.way, 0, task.items > 1)
     barred = _list_ruled_out(task).union(barred)
@@ -351,7 +358,7 @@ def count_room(books: Books, key: bytes, capability: bytes) -> int:
     if agent.paused:
         return 0
     free = _get_slots(books, key, capability) - books.count_runs(key, capability)
-    return max(0, min(free, books.count_awards_max(key) - agent.active))
+    return max(0, min(free, count_awards_max(books, key) - agent.active))
 
 
 def count_waves(books: Books, key: bytes, capability: bytes) -> int:

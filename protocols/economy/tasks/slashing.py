@@ -12,6 +12,7 @@ from crdt.facts import COMMON, Move, Paused, Slashed, Unsold
 from identity import cbor
 from identity.errors import InvalidBytes
 from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.availability import set_offer
 from protocols.economy.books import Books
 from protocols.economy.members.membership import find_committee
 from protocols.economy.operations.operation import Accuse
@@ -59,7 +60,7 @@ def accuse(books: Books, body: Accuse) -> None:
     if books.is_banned(offence.offender):
         raise Refused("already_punished")
     if offence.offender not in books.agents:
-        books.set_offer(offence.offender, Agent())
+        set_offer(books, offence.offender, Agent())
     _punish(books, offence.offender, offence.id, None)
 
 

@@ -30,6 +30,7 @@ from protocols.economy.books import Books
 from protocols.economy.operations.samples import RecheckOpening, SampleOpening
 from protocols.economy.refused import Refused
 from protocols.economy.task_model import REVEAL_STAGES, Task, Work
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import (
     compute_accept_ms,
     compute_check_fee,
@@ -250,7 +251,7 @@ def evaluate_workers(books: Books, task: Task) -> None:
         if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
             return
         duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
+        enter_stage(books, task, "acceptance", (task.requester,), duration_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
             ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)

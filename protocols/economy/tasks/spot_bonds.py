@@ -6,9 +6,10 @@ A sampled task is only partly checked, or only by chance, so a lie must risk a l
 whole tasks are run again). A seller holds a task from the award until it is graded.
 """
 
-from protocols.economy.books import CLAIM_PARTS, Books
+from protocols.economy.books import Books
 from protocols.economy.sampling import compute_bond_at_risk, compute_spot_fine
 from protocols.economy.task_model import Task
+from protocols.economy.task_stages import CLAIM_PARTS
 
 
 def can_cover(books: Books, task: Task, seller: bytes, *, is_idle: bool = False) -> bool:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from crdt.facts.tasks import SpotChecks, TaskTerms
 from protocols.economy.books import Books
 from protocols.economy.checking import WAYS, read_checking
+from protocols.economy.eligibility import has_verifiers
 from protocols.economy.operations.operation import TaskSpec
 from protocols.economy.refused import Refused
 from protocols.economy.tasks.room import count_eligible, requires_member_checks
@@ -19,7 +20,7 @@ def choose_checks(
     """The kind of spot checks that a task would get now: by members, or by other sellers. None if
     fewer than two sellers offer the capability, or if only the buyer's own terms keep members from
     checking."""
-    if books.has_verifiers(capability, requester, terms):
+    if has_verifiers(books, capability, requester, terms):
         return "spot"
     if requires_member_checks(books, capability, requester, terms):
         return None

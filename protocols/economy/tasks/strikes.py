@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 import msgspec
 
 from crdt.facts import OfferedCapability, Outvoted
+from protocols.economy.availability import set_offer
 from protocols.economy.books import Books
 from protocols.economy.sampling import FINE_MULTIPLE
 from protocols.economy.seller_model import Strike
@@ -69,7 +70,7 @@ def fine(books: Books, task: Task, fault: Fault) -> None:
         remaining = tuple(
             offered for offered in agent.capabilities if offered.id != task.capability
         )
-        books.set_offer(party, replace(agent, capabilities=remaining))
+        set_offer(books, party, replace(agent, capabilities=remaining))
     moves = compute_fine_moves(books, party, fault.due)
     books.emit(
         Outvoted(

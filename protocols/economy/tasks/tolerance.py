@@ -40,6 +40,7 @@ from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.refused import Refused
 from protocols.economy.sampling import Check, CheckState
 from protocols.economy.task_model import Task, get_result
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_check_fee, compute_executor_escrow
 from protocols.economy.tasks import metering, outputs, settlement, verification
 from protocols.economy.tasks.bidding import find_round
@@ -144,7 +145,7 @@ def _decide(books: Books, task: Task) -> None:
     if pending := list_pending_checks(task):
         task.answer_ppm = None
         duration_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
-        books.enter_stage(task, "acceptance", (_choose_comparer(task),), duration_ms)
+        enter_stage(books, task, "acceptance", (_choose_comparer(task),), duration_ms)
         items = tuple(sorted({check.item for check in pending}))
         due_ms = task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))

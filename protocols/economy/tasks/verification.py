@@ -18,12 +18,14 @@ from protocols.auction.commit_reveal import (
 )
 from protocols.economy import lateness
 from protocols.economy.books import Books
+from protocols.economy.eligibility import list_eligible_members, select_able
 from protocols.economy.operations.operation import RevealWork, WorkCommitment, WorkOpening
 from protocols.economy.operations.ordered import OrderedOperation
 from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.refused import Refused
 from protocols.economy.sampling import WORKERS_MAX
 from protocols.economy.task_model import COMMIT_STAGES, REVEAL_STAGES, Task, Work
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_check_ms
 from protocols.economy.tasks import metering
 from protocols.economy.tasks.bidding import count_holders, find_round, retry_task
@@ -240,7 +242,7 @@ def await_openings(books: Books, task: Task, duration_ms: int) -> None:
         if work.commitment is not None and work.output is None and not books.is_banned(party)
     ]
     stage: Phase = "extra_reveal" if task.stage == "extra_commit" else "work_reveal"
-    books.enter_stage(task, stage, parties, duration_ms)
+    enter_stage(books, task, stage, parties, duration_ms)
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 
@@ -333,9 +335,9 @@ def list_pool(books: Books, task: Task) -> list[bytes]:
     subject, asked = task.id + task.round.to_bytes(2), {task.executor or b"", *task.verifiers}
     pool = []
     if task.checking.draws_members:
-        members = books.list_eligible_members(task.capability, task.requester, None)
+        members = list_eligible_members(books, task.capability, task.requester, None)
         pool = [
-            k for k in books.select_able(members, task.capability, task.terms) if k not in asked
+            k for k in select_able(books, members, task.capability, task.terms) if k not in asked
         ]
     if task.checking.draws_workers:
         pool += draw_shortlist(books, task, subject, asked.union(pool))

@@ -19,6 +19,7 @@ from crdt.facts.votes import AnswersCounted, AnswersOpened, VoteSeat, VoteTerms
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.amounts import Part, compute_moves, compute_share
 from protocols.economy.books import Books
+from protocols.economy.eligibility import select_able, select_eligible
 from protocols.economy.operations.body import Body
 from protocols.economy.operations.operation import OpenTasks
 from protocols.economy.operations.ordered import OrderedOperation
@@ -38,6 +39,7 @@ from protocols.economy.task_model import (
     Task,
     compute_seat_price,
 )
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import compute_lease_ms
 from protocols.economy.tasks.bidding import fail_task, find_round
 from protocols.economy.tasks.bidding import open_tasks as open_all_tasks
@@ -144,8 +146,8 @@ def close(books: Books, task: Task) -> None:
     elif 2 * committed <= terms.seats:
         fail_task(books, task)
     elif free_seats:
-        books.enter_stage(
-            task, "asking", (task.requester,), books.get_parameters(task).delivery_phase_ms
+        enter_stage(
+            books, task, "asking", (task.requester,), books.get_parameters(task).delivery_phase_ms
         )
     else:
         _begin_reveals(books, task)
@@ -191,8 +193,8 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     subject = task.id + len(task.verifiers).to_bytes(2)
     if invited := _get_terms(task).invited:
         remaining = set(invited).difference(task.verifiers)
-        candidates = books.select_eligible(remaining, task.capability, task.requester, "votes")
-        candidates = books.select_able(candidates, task.capability, task.terms)
+        candidates = select_eligible(books, remaining, task.capability, task.requester, "votes")
+        candidates = select_able(books, candidates, task.capability, task.terms)
     else:
         candidates = draw_shortlist(books, task, subject, task.verifiers)
     candidates.sort(
@@ -204,7 +206,7 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
 def _begin_reveals(books: Books, task: Task) -> None:
     parties = [party for party in task.answers if not books.is_banned(party)]
     stage: Phase = "extra_reveal" if len(task.verifiers) > len(parties) else "work_reveal"
-    books.enter_stage(task, stage, parties, books.get_parameters(task).reveal_phase_ms)
+    enter_stage(books, task, stage, parties, books.get_parameters(task).reveal_phase_ms)
     books.emit(WorkClosed(task=task.id, round=task.round, deadline_ms=task.stage_deadline_ms))
 
 

@@ -13,6 +13,7 @@ from node.features.tasks.tasks.waits import NO_BID, Waits
 from node.machine.local_time import tell_clock
 from protocols.agents.price_list import encode_prices
 from protocols.agents.strategies import Cost
+from protocols.economy.availability import count_awards_max
 from protocols.economy.operations.operation import Offer
 from protocols.economy.tasks.prices import note_award, pass_time
 from tests.economy.town import Town
@@ -92,7 +93,7 @@ def test_a_time_of_another_day_has_its_date(time_ms):
 @pytest.mark.parametrize("is_blocked", [False, True])
 def test_a_task_names_the_unanswered_results_that_block_its_seller(is_blocked):
     town = Town(("m1",), verification="accepted", accept_phase_ms=600_000, awards_active_max=2)
-    count = town.state.books.count_awards_max(town.keys["m1"]) - (not is_blocked)
+    count = count_awards_max(town.state.books, town.keys["m1"]) - (not is_blocked)
     town.submit(count)
     while len(town.of(OutputHeld)) < count:
         town.until(OutputHeld)

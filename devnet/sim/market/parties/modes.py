@@ -21,6 +21,7 @@ from protocols.agents.plan import Failure, Findings, Outcomes, Output
 from protocols.agents.quotes import Seller, Supply, add_check_fee
 from protocols.agents.strategies import Cost
 from protocols.economy.duties import Duty
+from protocols.economy.eligibility import list_eligible, select_able
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.genesis import PPM
@@ -71,10 +72,10 @@ def choose_errand_terms(party: Party, errand: Errand, capability: bytes) -> Task
     if plan.is_plain:
         return terms
     blob = make_input(errand.number)
-    eligible = state.books.list_eligible(capability, party.key, errand.mode)
+    eligible = list_eligible(state.books, capability, party.key, errand.mode)
     sellers = [
         Seller(key, state.committee.is_member(key), Cost(trader.compute_cost(blob)))
-        for key in state.books.select_able(eligible, capability, replace(terms, items=UNSET))
+        for key in select_able(state.books, eligible, capability, replace(terms, items=UNSET))
         if (trader := party.world.by_key[key].trader) is not None
     ]
     terms = replace(terms, lease_ms=errand.lease_ms, heartbeat_ms=errand.heartbeat_ms)

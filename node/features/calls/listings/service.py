@@ -12,6 +12,7 @@ from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.services.direct_sellers import is_committee_unavailable, may_sell_directly
 from protocols.calls.listing import LISTING, SellerListing, decode_seller_listing
+from protocols.economy.eligibility import list_eligible
 
 CACHED_LISTINGS_MAX = 256
 _FRESH_SECONDS = 0.5
@@ -47,7 +48,7 @@ class Listings:
         """The sellers that may serve this account, each with its posted price for a second of the
         capability; 0 if it does not sell by time."""
         books = self._node.main.chain.state.books
-        eligible = books.list_eligible(capability, self._node.key.public, None)
+        eligible = list_eligible(books, capability, self._node.key.public, None)
         in_ledger = [(seller, books.agents[seller].capabilities) for seller in eligible]
         return {
             seller: offer.second_price or 0

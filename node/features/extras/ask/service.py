@@ -30,6 +30,7 @@ from protocols.agents.strategies import compute_ask
 from protocols.ask.choice import Request, Unfit, Way, choose
 from protocols.ask.past import deserves_another, select_recent
 from protocols.ask.words import explain
+from protocols.economy.eligibility import list_eligible
 from protocols.economy.state import EconomyState
 
 
@@ -170,7 +171,7 @@ class AskService:
         for item in offered:
             supply = await gather_supply(place, item.id, item.verification)
             agents = dict.fromkeys(
-                place.chain.state.books.list_eligible(item.id, me, item.verification), 0
+                list_eligible(place.chain.state.books, item.id, me, item.verification), 0
             )
             for each in supply.sellers:
                 agents[each.key] = each.hint if each.cost is None else compute_ask(each.cost, size)

@@ -39,6 +39,7 @@ from node.services.trading import describe_trading
 from protocols.calls.rates import MICRO, Rates
 from protocols.calls.routing import SellerRecord
 from protocols.calls.timed import compute_functions_id
+from protocols.economy.eligibility import list_eligible
 
 QUOTED_SELLERS_MAX, LISTED_MAX = 16, 256
 """The most sellers that are asked for quotes, and the most that are listed."""
@@ -197,7 +198,7 @@ class Sellers:
             for key in suitable[:LISTED_MAX]
         }
         if is_trading:  # a seller without slots is listed only if it can take tasks
-            bidders = main.chain.state.books.list_eligible(native, self._node.key.public, None)
+            bidders = list_eligible(main.chain.state.books, native, self._node.key.public, None)
             sellers = {
                 key: seller for key, seller in sellers.items() if seller.slots or key in bidders
             }

@@ -16,6 +16,7 @@ from node.machine.beat import await_beat
 from node.place import Place
 from node.service_set import Sample
 from protocols.agents.quotes import Supply
+from protocols.economy.eligibility import list_eligible
 from protocols.forecast.history import INTERVAL_MS, KINDS, CapabilityStats, History
 from protocols.pbft.clock import STALE_MS_MAX
 from protocols.step import Executed
@@ -69,7 +70,7 @@ class Forecasts(Woken):
             for offer in place.chain.state.get_offer(self._me) or ():
                 if stats := self._history.stats.get(offer.id):
                     needed_workers = _forecast_busy_workers(stats)
-                    sellers = books.list_eligible(offer.id, b"", None)
+                    sellers = list_eligible(books, offer.id, b"", None)
                     busy_workers += needed_workers / max(1, len(sellers))
             place.node.executor.keep_workers(ceil(busy_workers))
 

@@ -22,6 +22,7 @@ from protocols.agents.price_list import make_rates
 from protocols.agents.quotes import Seller, Supply
 from protocols.bounded import put_newest
 from protocols.calls.rates import MICRO
+from protocols.economy.eligibility import list_eligible
 from protocols.step import Executed
 
 _QUOTED_MAX = 4_096
@@ -48,7 +49,7 @@ class TaskAgreements(Woken):
         books, me = self._place.chain.state.books, self._place.node.key.public
         named = set(terms.avoid or ())
         unlisted = {key for key in books.agents if not self._readers.allows(key)} - named
-        offering = set(books.list_eligible(capability, me, None)) - named
+        offering = set(list_eligible(books, capability, me, None)) - named
         if offering and offering <= unlisted:
             detail = "no seller of functions is on your list of who may read your work"
             raise Problem("not-listed", detail, remedy=suggest_allowing(offering), status=409)

@@ -27,6 +27,7 @@ from protocols.agents.quotes import UNKNOWN_ASK, compute_ceiling
 from protocols.agents.strategies import compute_ask
 from protocols.calls.rates import MICRO, round_up
 from protocols.economy.checking import WAYS
+from protocols.economy.eligibility import list_eligible
 from protocols.ranking.choice import Choice, Demand, Estimate
 
 FUNCTION_CAPABILITIES = (CAPABILITY, ACCEPTED_CAPABILITY)
@@ -205,7 +206,7 @@ def _narrow(place: Place, offering: Offering, choice: Choice, *, is_strict: bool
     chosen, supply, terms = offering
     invited = {each.seller for each in choice.invited}
     named = set(terms.avoid or ())
-    eligible = place.chain.state.books.list_eligible(chosen.id, place.node.key.public, None)
+    eligible = list_eligible(place.chain.state.books, chosen.id, place.node.key.public, None)
     others = set(eligible) - invited - named
     # The list is short, so it names those first who would win. One place stays for a second copy.
     prices = {each.seller: each.price for each in choice.passed_over}
