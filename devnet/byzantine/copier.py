@@ -11,7 +11,8 @@ from dataclasses import dataclass
 
 from node.agents.agent import Agent
 from node.cli import main
-from protocols.agents.plan import Failure, Outcome, Outcomes, Output, Planner
+from protocols.agents.findings import Failure, Outcome, Outcomes, Output
+from protocols.agents.plan import Planner
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import WorkCommitment
 from protocols.economy.task_model import Task

@@ -23,7 +23,8 @@ from crdt.tasks import TaskRow, fold_task, get_task
 from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.asking import plan_asking
-from protocols.agents.plan import Findings, Output, Planner
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
 from protocols.agents.quotes import Seller, Supply
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ask.choice import Request

@@ -37,7 +37,8 @@ from devnet.sim.market.crowd import CAPABILITY, Crowd
 from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
+from protocols.agents.findings import Failure, Findings, Outcome, Output
+from protocols.agents.plan import Planner
 from protocols.agents.shunning import add_avoided
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.checking.tolerance import list_dissents

@@ -16,7 +16,8 @@ from crdt.facts.auctions import BundleBid
 from devnet.experiments.baselines import Rating
 from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
-from protocols.agents.plan import Failure, Output, Planner
+from protocols.agents.findings import Failure, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
 from protocols.economy.operations.operation import (
     ITEMS_MAX,

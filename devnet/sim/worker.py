@@ -9,7 +9,10 @@ from typing import TYPE_CHECKING
 
 from devnet.sim.foundation import CAPABILITY, VOTED, VOTES
 from protocols.agents.answering import list_answering
-from protocols.agents.plan import Findings, Output, Planner, list_work, plan_offer
+from protocols.agents.due_work import list_work
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.pbft.pool import Request

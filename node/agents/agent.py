@@ -43,18 +43,10 @@ from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.work.executor import Failed
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import (
-    Failure,
-    Outcome,
-    Output,
-    Planner,
-    Rejection,
-    are_offer_details_current,
-    list_judging,
-    list_sealed_work,
-    list_work,
-    make_offer,
-)
+from protocols.agents.due_work import list_judging, list_sealed_work, list_work
+from protocols.agents.findings import Failure, Outcome, Output, Rejection
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import are_offer_details_current, make_offer
 from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
 from protocols.economy.duties import Duty

@@ -34,13 +34,8 @@ from node.services.files import FileReplicator
 from node.work.executor import Failed
 from node.work.judging import run_judge
 from protocols.agents.answering import list_answering
-from protocols.agents.plan import (
-    Failure,
-    Findings,
-    Outcomes,
-    Output,
-    list_judging,
-)
+from protocols.agents.due_work import list_judging
+from protocols.agents.findings import Failure, Findings, Outcomes, Output
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody
 from protocols.economy.operations.tasks import Heartbeat

@@ -22,8 +22,9 @@ from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Reason, convert_failure
+from protocols.agents.findings import Output
 from protocols.agents.packs import encode_pack_output
-from protocols.agents.plan import Output, Planner
+from protocols.agents.plan import Planner
 from protocols.economy.duties import Duty
 
 NOT_A_PACK = "InvalidPack"

@@ -18,7 +18,8 @@ from identity.errors import InvalidBytes
 from node.agents.pack_runs import find_committed_pack
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
-from protocols.agents.plan import Output, Planner, Rejection
+from protocols.agents.findings import Output, Rejection
+from protocols.agents.plan import Planner
 from protocols.economy.duties import Duty
 
 _REJECTION_BYTES = 512

@@ -22,7 +22,7 @@ from node.work.patience import (
     move_on_when_due,
     repeat,
 )
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.economy.duties import Duty
 
 logger = logging.getLogger("econode.agent")

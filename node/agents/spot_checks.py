@@ -39,8 +39,9 @@ from node.place import Place
 from node.replication.blob_store import StoreFull
 from node.replication.blobs import BlobUnavailable
 from node.work.executor import Failed
+from protocols.agents.findings import Failure
 from protocols.agents.packs import list_leaves
-from protocols.agents.plan import Failure, Planner
+from protocols.agents.plan import Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
 from protocols.economy.duties import Duty
 from protocols.economy.task_model import Task

@@ -17,7 +17,7 @@ from crdt.subjects import TaskFact
 from crdt.tasks import ENDED_STATES, TaskRow, fold_task
 from identity.keys import compute_peer_id
 from node.place import NodeContext, Place
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.economy.duties import Duty
 from protocols.step import Certified, Executed, Transferred
 

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Sequence
 
 from econode.formats.pack_format import ItemResult, encode_results, make_leaf
-from protocols.agents.plan import Output
+from protocols.agents.findings import Output
 from protocols.economy.tasks.packs import summarize_leaves
 
 

@@ -11,18 +11,26 @@ can reveal its earlier commitments; a lost result is computed again.
 
 import hmac
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import chain
 
 from msgspec import UNSET
 
-from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote
-from crdt.facts.resources import Resources, Served
-from crdt.facts.tasks import PackRoot
+from crdt.facts import AnyPhase, OfferedQuote
+from crdt.facts.resources import Resources
 from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
-from protocols.agents.answering import seal_answers, select_offerable
+from protocols.agents.answering import seal_answers
+from protocols.agents.findings import (
+    NOTHING_ELSE,
+    Failure,
+    Findings,
+    Outcome,
+    Outcomes,
+    Output,
+    Rejection,
+)
 from protocols.agents.own_prices import list_possible_bids
 from protocols.agents.said import (
     RECORDED_KINDS,
@@ -41,16 +49,15 @@ from protocols.agents.strategies import (
     make_offered_quote,
     view_duty,
 )
-from protocols.agents.workload import Fit, Load, adjust_for_needs, assess, limit_slots
+from protocols.agents.workload import Fit, adjust_for_needs, assess, limit_slots
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
     compute_pack_digest,
-    compute_rejection_digest,
     compute_score_commitment,
     compute_work_commitment,
 )
 from protocols.committee import Committee
-from protocols.economy.duties import Duty, make_duty
+from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
     AnyBody,
@@ -60,7 +67,6 @@ from protocols.economy.operations.operation import (
     CommitWork,
     Held,
     Inventory,
-    Offer,
     Operation,
     RevealBids,
     RevealWork,
@@ -81,77 +87,9 @@ from protocols.economy.operations.votes import (
 from protocols.economy.state import EconomyState
 from protocols.economy.task_model import Task
 from protocols.economy.tasks.spot import list_disputes
-from protocols.economy.tasks.strikes import drop_struck, is_struck
+from protocols.economy.tasks.strikes import is_struck
 from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
-
-
-@dataclass(frozen=True, slots=True)
-class Output:
-    """A result that the agent holds: SHA-256 and size of its bytes, and the root of a pack's items.
-    `run_us` is how long the run took, 0 if that is not known."""
-
-    digest: bytes
-    size_bytes: int
-    pack: PackRoot | None = None
-    run_us: int = field(default=0, compare=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Failure:
-    """A failed run: the capability gave no result. `reason` is one word."""
-
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class Rejection:
-    """The capability rejected its input; `code` is the same on every honest machine."""
-
-    code: str
-
-    @property
-    def digest(self) -> bytes:
-        return compute_rejection_digest(self.code)
-
-    @property
-    def size_bytes(self) -> int:
-        return 0
-
-
-Outcome = Output | Rejection | Failure
-Outcomes = Mapping[bytes, Outcome]
-"""The outcomes of the agent's runs, by task."""
-
-
-@dataclass(frozen=True, slots=True)
-class Findings:
-    """What an agent knows beyond the committed state.
-
-    - `scores`: its scores as a judge, by task and round.
-    - `receipts`: members' receipts for the results that it delivers, by task.
-    - `beats`: the progress (ppm) of each task whose heartbeat is due now.
-    - `away`: capabilities that cannot run now, for which it does not bid.
-    - `answers`: its answers to voted tasks, packed by `protocols/votes/answers.py`.
-    - `loads`: the workload of each capability; without an entry it bids on everything.
-    - `samples`: its results in spot checks, by `spot.make_run_key`.
-    - `undelivered`: tasks whose returned files the members did not accept.
-    - `bids`, `undecided`: the bids that the owner's code has set or still owes, by task and round.
-    """
-
-    scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
-    receipts: Mapping[bytes, tuple[bytes, ...]] = field(default_factory=dict)
-    beats: Mapping[bytes, int] = field(default_factory=dict)
-    away: frozenset[bytes] = frozenset()
-    answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
-    loads: Mapping[bytes, Load] = field(default_factory=dict)
-    samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
-    undelivered: frozenset[bytes] = frozenset()
-    bids: Mapping[tuple[bytes, int], int | None] = field(default_factory=dict)
-    undecided: Container[tuple[bytes, int]] = ()
-
-
-NOTHING_ELSE = Findings()
 
 
 @dataclass(frozen=True, slots=True)
@@ -610,104 +548,6 @@ def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, Any
     for operation in pending:
         if isinstance(operation.body, Inventory):
             yield from ((item.task, item.phase) for item in operation.body.held)
-
-
-def plan_offer(
-    state: EconomyState,
-    me: bytes,
-    capabilities: tuple[OfferedCapability, ...],
-    pending: Sequence[Operation] = (),
-    quotes: Iterable[OfferedQuote] = (),
-    resources: Resources | None = None,
-    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
-) -> Offer | None:
-    """The offer that `me` must submit to sell these capabilities; None if its offer is current, or
-    it cannot offer. An agent that the committee has paused must offer again.
-    """
-    capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
-    agent = state.get_agent(me)
-    offer = make_offer(state, capabilities, quotes, resources, buyers)
-    if agent is not None:
-        offers_same = agent.capabilities == capabilities and not agent.paused
-        is_current = offers_same and are_offer_details_current(state, me, offer)
-        if agent.banned or is_current:
-            return None
-    elif not capabilities:
-        return None
-    if any(isinstance(operation.body, Offer) for operation in pending):
-        return None
-    if state.get_standing_bond(me) < state.parameters.bond_min:
-        return None
-    return offer
-
-
-def make_offer(
-    state: EconomyState,
-    capabilities: tuple[OfferedCapability, ...],
-    quotes: Iterable[OfferedQuote],
-    resources: Resources | None = None,
-    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
-) -> Offer:
-    """Build an offer. It states quotes, resources and buyers only if the rules support them."""
-    if not state.committee.rules.drawn_bidders:
-        return Offer(capabilities)
-    by_id = {quote.capability: quote for quote in quotes}
-    offered_quotes = tuple(
-        by_id[capability.id] for capability in capabilities if capability.id in by_id
-    )
-    buyer_lists = (
-        (capability.id, (buyers or {}).get(capability.id, ())) for capability in capabilities
-    )
-    served = tuple(Served(id_, key) for id_, keys in buyer_lists for key in sorted(keys))
-    stated_resources = resources if resources and capabilities else UNSET
-    return Offer(
-        capabilities,
-        quotes=offered_quotes or UNSET,
-        resources=stated_resources,
-        buyers=served or UNSET,
-    )
-
-
-def are_offer_details_current(state: EconomyState, me: bytes, offer: Offer) -> bool:
-    """Whether the committee has exactly this offer's quotes, buyers and resources for `me`."""
-    agent = state.books.agents.get(me)
-    ids = {entry.id for entry in offer.capabilities}
-    quotes = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
-    buyers = (entry for entry in (agent.buyers if agent else ()) if entry.capability in ids)
-    resources = agent.resources if agent else None
-    if ids and resources != (offer.resources or None):
-        return False
-    return set(quotes) == set(offer.quotes or ()) and set(buyers) == set(offer.buyers or ())
-
-
-def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
-    """The duties to run a task whose result is not in `outcomes`, also if a restart lost it."""
-    return [
-        duty
-        for duty in state.duties(me)
-        if duty.kind in ("work", "reveal_work", "deliver") and duty.task not in outcomes
-    ]
-
-
-def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
-    """The duties to open the results that `me` has sealed, also those that are not due yet because
-    checkers are still at work.
-    """
-    return [
-        make_duty(state.books.get_parameters(task), state.time_ms, task, "reveal_work", me)
-        for task in state.books.tasks.values()
-        if (work := task.works.get(me)) and work.commitment and work.output is None
-        if me == task.executor or not task.checking.delivers_first
-    ]
-
-
-def list_judging(state: EconomyState, me: bytes, findings: Findings) -> list[Duty]:
-    """The duties to judge a result whose score is not known yet, or was lost in a restart."""
-    return [
-        duty
-        for duty in state.duties(me)
-        if duty.kind in ("judge", "reveal_score") and (duty.task, duty.round) not in findings.scores
-    ]
 
 
 def _count_committed_bids(state: EconomyState, me: bytes) -> Counter[bytes]:

@@ -8,7 +8,7 @@ import trio
 from crdt import facts
 from node.agents import departure
 from node.agents.runs import Runs
-from protocols.agents.plan import Failure, Rejection
+from protocols.agents.findings import Failure, Rejection
 from protocols.economy.operations.operation import Offer
 from tests.economy.spot_town import SpotTown
 from tests.economy.town import Town

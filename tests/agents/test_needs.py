@@ -27,7 +27,7 @@ from node.work import admission
 from node.work.admission import Admission, read_resources
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Completed, Executor, Limits, Reason
-from protocols.agents.plan import are_offer_details_current, make_offer
+from protocols.agents.plan_offer import are_offer_details_current, make_offer
 from protocols.agents.workload import Load, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
 from tests.economy.town import Town

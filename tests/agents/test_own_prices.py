@@ -19,6 +19,7 @@ from node.features.tasks.offers.commands.price import read_price_option
 from node.home.config_file import list_missing, load_config
 from node.home.own_strategies import choose_strategy
 from node.problem import Problem
+from protocols.agents.findings import Findings
 from protocols.agents.own_prices import (
     DEMAND_MS,
     POST_INTERVAL_MS,
@@ -28,7 +29,6 @@ from protocols.agents.own_prices import (
     list_possible_bids,
     make_bid,
 )
-from protocols.agents.plan import Findings
 from tests.economy.town import Town
 from tests.waiting import wait_until
 

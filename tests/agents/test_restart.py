@@ -14,7 +14,7 @@ from node.home.config import Config
 from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobStore
 from node.work.executor import Executor, Failed, Limits, Reason
-from protocols.agents.plan import Output, Rejection
+from protocols.agents.findings import Output, Rejection
 from tests.economy.town import Town
 
 RIGHT = Output(hashlib.sha256(b"right").digest(), 5)

@@ -10,8 +10,9 @@ from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
 from node.agents.runs import Runs
 from node.work.pace import RunTracker
 from node.work.patience import repeat
+from protocols.agents.findings import Failure, Output
 from protocols.agents.leases import choose_terms
-from protocols.agents.plan import Failure, Output, make_offer
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.strategies import Cost, view_duty
 from protocols.agents.workload import Load, assess
 from protocols.genesis import Parameters

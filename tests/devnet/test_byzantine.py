@@ -8,7 +8,7 @@ import pytest
 
 from devnet.byzantine import bid_dropper, copier, headlines, silent, slow_leader
 from node.consensus.driver import Driver
-from protocols.agents.plan import Failure, Output
+from protocols.agents.findings import Failure, Output
 from protocols.economy.operations.operation import BidCommitment, CommitBids
 from protocols.economy.task_model import Work
 from protocols.messages import FetchBatches, Votes

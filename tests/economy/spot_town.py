@@ -8,7 +8,7 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from identity.keys import PrivateKey
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Output
+from protocols.agents.findings import Failure, Output
 from protocols.economy.operations.operation import Bond, Transfer
 from protocols.economy.tasks.packs import summarize_leaves
 from tests.economy.town import HOUR_MS, Town

@@ -3,7 +3,10 @@
 from dataclasses import replace
 
 from crdt.facts import Awarded, BidCommitted, Paused
-from protocols.agents.plan import Failure, Findings, Output, Planner, list_work, plan_offer
+from protocols.agents.due_work import list_work
+from protocols.agents.findings import Failure, Findings, Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import (
     Cost,
     SeededChance,

@@ -21,7 +21,7 @@ from devnet.sim.market.crowd import BUDGET, CAPABILITY, Crowd
 from devnet.sim.market.parties.party import CAPABILITIES, check_receipt
 from identity import cbor
 from identity.errors import InvalidSchema
-from protocols.agents.plan import plan_offer
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import (
     STRATEGIES,
     Cost,

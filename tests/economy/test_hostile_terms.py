@@ -3,7 +3,7 @@
 import pytest
 
 from crdt import facts
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.economy.operations.operation import Bond, Transfer
 from protocols.economy.tasks.checks import has_refused
 from tests.economy.town import Town

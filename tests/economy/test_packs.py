@@ -12,9 +12,9 @@ from econode.formats import pack_format
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
+from protocols.agents.findings import Output
 from protocols.agents.pack_sizes import MeasuredTask, choose_pack_size
 from protocols.agents.packs import encode_pack_output, list_leaves
-from protocols.agents.plan import Output
 from protocols.economy.operations.operation import Offer, Operation
 from protocols.economy.semantics import check_operation
 from tests.economy.town import HOUR_MS, Town

@@ -8,7 +8,8 @@ import pytest
 from crdt import facts
 from crdt.tasks import REJECTED
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Failure, Output, Rejection, plan_offer
+from protocols.agents.findings import Failure, Output, Rejection
+from protocols.agents.plan_offer import plan_offer
 from protocols.auction.commit_reveal import compute_rejection_digest
 from protocols.auction.verify import InvalidResult, verify_award
 from protocols.economy.operations.operation import (

@@ -5,7 +5,8 @@ from dataclasses import replace
 from crdt import facts
 from crdt.facts import COMMON
 from crdt.tasks import fold_task
-from protocols.agents.plan import Output, Planner
+from protocols.agents.findings import Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.economy.state import EconomyState

@@ -3,7 +3,7 @@
 import hashlib
 
 from crdt.facts.votes import AnswerForm, VoteTerms
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.votes.answers import read_output
 
 FORM = AnswerForm("choice", ("yes", "no", "maybe"))

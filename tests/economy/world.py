@@ -10,7 +10,8 @@ from crdt.facts import Fact, OfferedCapability, TaskTerms, Verification
 from identity import cbor, keys, schema
 from identity.errors import InvalidSchema
 from protocols.agents.asking import plan_asking
-from protocols.agents.plan import Failure, Findings, Output, Planner
+from protocols.agents.findings import Failure, Findings, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.committee import Committee
 from protocols.economy.operations.operation import (

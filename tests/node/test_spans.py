@@ -9,7 +9,8 @@ import trio
 from crdt.tasks import fold_task, get_task
 from identity.keys import compute_peer_id
 from node.monitoring.spans import LAG_MS_MAX, NS_PER_MS, TaskSpans
-from protocols.agents.plan import Failure, list_work
+from protocols.agents.due_work import list_work
+from protocols.agents.findings import Failure
 from tests.economy.world import START_MS, World
 
 

@@ -13,7 +13,9 @@ from identity.keys import PrivateKey, parse_peer_id
 from node.audit.verify import make_chain
 from node.links.transport import PeerAddress, Transport
 from node.machine.clock import read_timer_ms
-from protocols.agents.plan import Output, Planner, plan_offer
+from protocols.agents.findings import Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost
 from protocols.briefs.excerpt import Excerpt
 from protocols.briefs.follower import Follower

@@ -21,7 +21,9 @@ from devnet.sim.market.referee.times import TimeReferee
 from identity import cbor
 from node.home.config import NEW_HOME
 from protocols.agents import meters
-from protocols.agents.plan import Findings, Output, Planner, make_offer
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.quotes import RequestedTerms, Seller, Supply, make_quote, quote_pack
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.duties import Duty

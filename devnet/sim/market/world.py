@@ -25,7 +25,7 @@ from devnet.sim.market.parties.plan import Errand, MarketPlan, make_genesis, mak
 from devnet.sim.market.referee.referee import Referee
 from identity import cbor, schema
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Output
+from protocols.agents.findings import Output
 from protocols.auction.commit_reveal import compute_draw
 from protocols.economy.operations.operation import AnyBody, Operation
 from protocols.economy.operations.receipts import compute_digest_with_files

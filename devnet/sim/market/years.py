@@ -19,7 +19,8 @@ from devnet.sim.market.parties.plan import CREATED_MS, make_private
 from devnet.sim.market.referee.fees import Fees
 from devnet.sim.market.referee.fold import Breach, LogFold
 from identity import cbor, keys, schema
-from protocols.agents.plan import Failure, Planner
+from protocols.agents.findings import Failure
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks, TaskSpec
 from protocols.economy.semantics import SUPPORTED

@@ -24,8 +24,9 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
 from protocols import light
+from protocols.agents.findings import Failure, Findings, Outcome, Output, Rejection
 from protocols.agents.packs import encode_pack_output
-from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
+from protocols.agents.plan import Planner
 from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_run_key
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load

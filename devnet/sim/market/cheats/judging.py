@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder, keeps_stalling
 from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
-from protocols.agents.plan import Outcome, Output
+from protocols.agents.findings import Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.duties import Duty
 from protocols.economy.operations.tasks import CancelTask

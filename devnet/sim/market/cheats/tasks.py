@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from crdt.facts import Awarded, BidRevealed, WorkRevealed
 from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
-from protocols.agents.plan import Failure, Outcome, Output
+from protocols.agents.findings import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import (

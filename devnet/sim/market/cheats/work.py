@@ -24,7 +24,7 @@ from devnet.sim.market.cheats.tasks import (
 )
 from devnet.sim.market.parties.party import OFFER, REJECTION
 from devnet.sim.market.parties.plan import SPREAD_MS, Errand, Extras, Trader
-from protocols.agents.plan import Failure, Outcome
+from protocols.agents.findings import Failure, Outcome
 from protocols.agents.strategies import Costs
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Offer, OpenTasks

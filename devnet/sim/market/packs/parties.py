@@ -20,7 +20,7 @@ from crdt.log import compute_root
 from devnet.sim.market.parties.party import CAPABILITIES, OUTPUT_BYTES, Party, make_output
 from devnet.sim.market.parties.plan import BOND, Trader
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Outcome, Output
+from protocols.agents.findings import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Bond

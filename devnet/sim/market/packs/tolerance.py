@@ -41,7 +41,7 @@ from devnet.sim.market.referee.blame import UNFINED
 from devnet.sim.market.referee.fold import Breach, Job
 from devnet.sim.market.world import MarketWorld
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Output
+from protocols.agents.findings import Failure, Output
 from protocols.agents.strategies import Costs
 from protocols.economy.checking.tolerance import list_dissents
 from protocols.economy.duties import Duty

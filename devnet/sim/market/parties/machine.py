@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from typing import Literal
 
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.agents.workload import Load
 
 RUNS_KEPT = 16

@@ -16,8 +16,8 @@ from crdt.facts import TaskTerms, Verification
 from devnet.sim.market.parties import voting
 from devnet.sim.market.parties.machine import OUT_OF_TIME
 from devnet.sim.market.parties.plan import JUDGING_SHARE, SEATS, Errand, make_input
+from protocols.agents.findings import Failure, Findings, Outcomes, Output
 from protocols.agents.leases import choose_terms
-from protocols.agents.plan import Failure, Findings, Outcomes, Output
 from protocols.agents.quotes import Seller, Supply, add_check_fee
 from protocols.agents.strategies import Cost
 from protocols.economy.duties import Duty

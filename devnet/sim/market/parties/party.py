@@ -29,7 +29,9 @@ from devnet.sim.market.parties.plan import (
 from devnet.sim.market.parties.plan import make_input as make_input
 from identity import cbor
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Failure, Outcome, Output, Planner, Rejection, plan_offer
+from protocols.agents.findings import Failure, Outcome, Output, Rejection
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.spot import RunName, Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Costs
 from protocols.agents.workload import Load

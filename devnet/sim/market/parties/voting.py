@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
 from protocols.agents.asking import plan_asking
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import AnyBody, Operation
 

@@ -34,7 +34,7 @@ from node.services.orders import order, require_rules
 from node.work.health import find_silence
 from node.work.limits import read_limits
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import make_offer
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.samples import Sample
 from protocols.agents.task_plan import list_bidders
 from protocols.economy.checking import WAYS
