@@ -1,14 +1,16 @@
-"""Builds a member's inventories for overdue phases of general auctions (those not tied to a task).
+"""Builds a member's inventories for the overdue phases of tasks and of general auctions.
 
 The primary, the member that orders operations, could censor a bid by delaying it past a phase's
 deadline. So after the deadline members submit inventories: lists of the accounts whose operations
 they have received but not yet seen ordered. The phase waits for those operations.
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from crdt.facts import AnyPhase
 from crdt.facts.auctions import AuctionPhase
+from protocols.agents.said import RESPONSES_BY_PHASE, Said, list_executable, list_fulfilled
+from protocols.economy.duties import Duty
 from protocols.economy.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
@@ -17,7 +19,7 @@ from protocols.economy.operations.auctions import (
     PlaceBid,
     RevealAuctionBid,
 )
-from protocols.economy.operations.operation import Held, Operation
+from protocols.economy.operations.operation import Held, Inventory, Operation
 from protocols.economy.operations.solutions import SubmitSolution
 from protocols.economy.state import EconomyState
 
@@ -48,16 +50,16 @@ def find_word(operation: Operation) -> tuple[AuctionPhase, bytes] | None:
     return None
 
 
-def list_held(
+def list_held_for_auctions(
     state: EconomyState,
     me: bytes,
-    said: Iterable[tuple[bytes, AnyPhase]],
-    executable: Iterable[tuple[bytes, Operation]],
+    pending: Iterable[Operation],
+    held: Iterable[tuple[bytes, Operation]],
 ) -> list[Held]:
-    """The inventories that member `me` must submit, built from others' `executable` operations.
-    `said` names the inventories that it has submitted already.
+    """The inventories that member `me` must submit, built from others' `held` operations.
+    `pending` are its own operations, which may hold some of those inventories already.
     """
-    submitted = set(said)
+    submitted = set(_list_inventories(pending))
     duties = [
         duty
         for duty in state.auction_duties(me)
@@ -66,7 +68,7 @@ def list_held(
     if not duties:
         return []
     signers_by_phase: dict[tuple[AuctionPhase, bytes], set[bytes]] = {}
-    for signer, operation in executable:
+    for signer, operation in list_executable(state, held):
         phase_key = find_word(operation)
         if phase_key is not None:
             signers_by_phase.setdefault(phase_key, set()).add(signer)
@@ -75,4 +77,38 @@ def list_held(
         signers = sorted(signers_by_phase.get((duty.phase, duty.auction), ()))
         parties = [party for party in signers if state.may_speak(duty.auction, party)]
         items.append(Held(duty.auction, 0, duty.phase, tuple(parties[:PARTIES_MAX])))
+    return items
+
+
+def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, AnyPhase]]:
+    for operation in pending:
+        if isinstance(operation.body, Inventory):
+            yield from ((item.task, item.phase) for item in operation.body.held)
+
+
+def list_held_for_tasks(
+    state: EconomyState, duties: list[Duty], held: Iterable[tuple[bytes, Operation]]
+) -> list[Held]:
+    """The inventories that a member's `duties` ask for, built from others' `held` operations."""
+    inventory_duties = [duty for duty in duties if duty.kind == "inventory"]
+    if not inventory_duties:
+        return []
+    signers_by_duty: dict[Said, list[bytes]] = {}
+    for signer, operation in list_executable(state, held):
+        for duty_key in list_fulfilled((operation,)):
+            signers_by_duty.setdefault(duty_key, []).append(signer)
+    items = []
+    for duty in inventory_duties:
+        task = state.books.tasks[duty.task]
+        kinds = RESPONSES_BY_PHASE[duty.phase]
+        if state.time_ms >= task.result_due_ms:
+            # the result is due, so a heartbeat no longer counts as a response
+            kinds = tuple(kind for kind in kinds if kind != "beat")
+        responders = {
+            signer
+            for kind in kinds
+            for signer in signers_by_duty.get((kind, duty.task, duty.round), ())
+        }
+        parties = sorted(responders.intersection(task.waiting))
+        items.append(Held(duty.task, duty.round, duty.phase, tuple(parties)))
     return items

@@ -9,17 +9,13 @@ state. Salts are derived from the agent's secret and prices from its strategy, s
 can reveal its earlier commitments; a lost result is computed again.
 """
 
-import hmac
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import chain
 
 from msgspec import UNSET
 
-from crdt.facts import AnyPhase, OfferedQuote
-from crdt.facts.resources import Resources
-from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
 from protocols.agents.answering import seal_answers
 from protocols.agents.findings import (
@@ -32,22 +28,12 @@ from protocols.agents.findings import (
     Rejection,
 )
 from protocols.agents.own_prices import list_possible_bids
+from protocols.agents.policy import SellerPolicy
 from protocols.agents.said import (
     RECORDED_KINDS,
-    RESPONSES_BY_PHASE,
     Said,
-    list_executable,
     list_fulfilled,
     list_fulfilled_by_bodies,
-)
-from protocols.agents.strategies import (
-    Costs,
-    SeededChance,
-    Strategy,
-    count_priced_units,
-    get_price,
-    make_offered_quote,
-    view_duty,
 )
 from protocols.agents.workload import Fit, adjust_for_needs, assess, limit_slots
 from protocols.auction.commit_reveal import (
@@ -56,7 +42,6 @@ from protocols.auction.commit_reveal import (
     compute_score_commitment,
     compute_work_commitment,
 )
-from protocols.committee import Committee
 from protocols.economy.duties import Duty
 from protocols.economy.operations.operation import (
     ITEMS_MAX,
@@ -65,7 +50,6 @@ from protocols.economy.operations.operation import (
     BidOpening,
     CommitBids,
     CommitWork,
-    Held,
     Inventory,
     Operation,
     RevealBids,
@@ -87,32 +71,13 @@ from protocols.economy.operations.votes import (
 from protocols.economy.state import EconomyState
 from protocols.economy.task_model import Task
 from protocols.economy.tasks.spot import list_disputes
-from protocols.economy.tasks.strikes import is_struck
 from protocols.economy.tasks.verification import NO_FILE
 from protocols.votes.sealing import derive_salt
 
 
 @dataclass(frozen=True, slots=True)
-class Planner:
-    """Plans one agent's operations, given its account, its secret for salts, and its prices."""
-
-    committee: Committee
-    me: bytes
-    secret: bytes
-    strategy: Strategy
-    costs: Costs
-    strategies: Mapping[bytes, Strategy] = field(default_factory=dict)
-    """The strategies of the capabilities, by id, that do not use `strategy`."""
-    agree: Callable[[bytes], bytes] | None = None
-    """Returns the secret that this agent shares with another account. With that secret a buyer can
-    read the agent's votes before they are revealed; if `agree` is None, no buyer can.
-    """
-    resources: Resources | None = None
-    """The machine's resources. If None, the agent does not check tasks' hardware needs itself."""
-    buyers: Mapping[bytes, frozenset[bytes]] = field(default_factory=dict)
-    """By capability, the only accounts that it serves; without an entry it serves all."""
-    is_blocked: Callable[[bytes], bool] = lambda _: False
-    """Whether the node's owner has blocked an account. Unlike `buyers`, this is not published."""
+class Planner(SellerPolicy):
+    """Plans one agent's operations, at the prices of its policy."""
 
     def plan_operations(
         self,
@@ -158,8 +123,8 @@ class Planner:
         beats = _drop_none(_plan_heartbeat(duty, done, findings) for duty in due)
         bids = self._seal_bids(state, duties, submitted, findings)
         held = list(held)
-        inventory = self._take_inventory(state, due, held)
-        inventory += self._take_auction_inventory(state, pending, held)
+        inventory = inventories.list_held_for_tasks(state, due, held)
+        inventory += inventories.list_held_for_auctions(state, self.me, pending, held)
         return [
             *(RevealBids(part) for part in _split(bid_openings)),
             *work_reveals,
@@ -172,80 +137,6 @@ class Planner:
             *(CommitBids(part) for part in _split(bids)),
             *(Inventory(part) for part in _split(inventory)),
         ]
-
-    def list_quotes(self) -> list[OfferedQuote]:
-        """The price formulas for the agent's offer, one for each capability with a cost."""
-        return _drop_none(
-            make_offered_quote(id_, cost, self.strategies.get(id_, self.strategy))
-            for id_, cost in self.costs.items()
-        )
-
-    def derive_salt(self, task: bytes, round: int, kind: str) -> bytes:
-        """The HMAC-SHA256 of task, round and `kind` under the secret. `kind` is "bid", "work",
-        "score", "rng", "vote", "sample" or "recheck".
-        """
-        message = task + round.to_bytes(2) + kind.encode()
-        return hmac.digest(self.secret, message, "sha256")
-
-    def _decide(self, duty: Duty) -> int | None:
-        """The price that the agent bids for the duty's task, or None to pass. Deterministic."""
-        cost = self.costs.get(duty.capability)
-        if cost is None:
-            return None
-        strategy = self.strategies.get(duty.capability, self.strategy)
-        rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
-        adjusted = duty
-        price_max = U63_MAX
-        if duty.run_us:
-            adjusted = replace(duty, budget=self._stretch(duty, duty.budget))
-            price_max = duty.budget
-        price = get_price(strategy.decide(view_duty(adjusted, cost), rng))
-        if price is None:
-            return None
-        return min(price * count_priced_units(duty, cost), price_max)
-
-    def _stretch(self, duty: Duty, amount: int) -> int:
-        """The highest asking price at which the agent still accepts a payment of `amount`.
-
-        That is `amount`, or a third more if the task is priced by time: the agent's rate may have
-        risen since the task was opened.
-        """
-        cost = self.costs.get(duty.capability)
-        if duty.run_us and cost and cost.second_price:
-            return -(-amount * 4 // 3)  # rounded up
-        return amount
-
-    def is_check_paid(self, duty: Duty) -> bool:
-        """Whether the task's check fee covers this agent's price for a run. The agent does not
-        check for less. Nor does it bid for such a task, since there might be no willing checker.
-        """
-        if duty.check_fee is None:
-            return True
-        cost, rate_max = self.costs.get(duty.capability), duty.check_rate_max
-        if cost and rate_max and cost.second_price > self._stretch(duty, rate_max):
-            return False
-        ask = self._decide(replace(duty, budget=U63_MAX))
-        return ask is None or ask <= self._stretch(duty, duty.check_fee)
-
-    def is_willing(self, state: EconomyState, duty: Duty) -> bool:
-        """Whether the agent serves the task's buyer and meets its hardware needs. The committee may
-        have gone by an outdated offer, and before version 5 of the rules it checks neither.
-        """
-        allowed_buyers = self.buyers.get(duty.capability)
-        needs = state.books.tasks[duty.task].terms.needs
-        meets_needs = not needs or self.resources is None or self.resources.meets(needs)
-        is_served = allowed_buyers is None or duty.requester in allowed_buyers
-        return meets_needs and is_served and not self.is_blocked(duty.requester)
-
-    def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
-        """Why the agent refuses a duty to run a task or a sample; None if it accepts the duty."""
-        if is_struck(state.books, self.me, duty.capability):
-            return "withdrawn"  # the agent's results were found wrong, and more would be fined
-        if not self.is_willing(state, duty):
-            return "refused"
-        if duty.is_check and not self.is_check_paid(duty):
-            return "underpaid"
-        return None
 
     def _make_refusal(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
         reason = self.find_refusal(state, duty) if duty.kind in ("work", "sample") else None
@@ -447,11 +338,6 @@ class Planner:
         salt = self.derive_salt(duty.task, duty.round, "score")
         return ScoreOpening(duty.task, duty.round, score, salt)
 
-    def is_paid_enough(self, duty: Duty) -> bool:
-        """Whether a voted task pays enough for the agent to answer it."""
-        price = self._decide(duty)
-        return price is not None and price <= duty.budget
-
     def _plan_votes(self, duties: list[Duty], findings: Findings) -> list[AnyBody]:
         """Commit to or reveal answers to voted tasks, or decline so that another voter is drawn."""
         failures = []
@@ -507,47 +393,6 @@ class Planner:
             output.size_bytes,
             salt,
         )
-
-    def _take_inventory(
-        self, state: EconomyState, duties: list[Duty], held: Iterable[tuple[bytes, Operation]]
-    ) -> list[Held]:
-        inventory_duties = [duty for duty in duties if duty.kind == "inventory"]
-        if not inventory_duties:
-            return []
-        signers_by_duty: dict[Said, list[bytes]] = {}
-        for signer, operation in list_executable(state, held):
-            for duty_key in list_fulfilled((operation,)):
-                signers_by_duty.setdefault(duty_key, []).append(signer)
-        items = []
-        for duty in inventory_duties:
-            task = state.books.tasks[duty.task]
-            kinds = RESPONSES_BY_PHASE[duty.phase]
-            if state.time_ms >= task.result_due_ms:
-                # the result is due, so a heartbeat no longer counts as a response
-                kinds = tuple(kind for kind in kinds if kind != "beat")
-            responders = {
-                signer
-                for kind in kinds
-                for signer in signers_by_duty.get((kind, duty.task, duty.round), ())
-            }
-            parties = sorted(responders.intersection(task.waiting))
-            items.append(Held(duty.task, duty.round, duty.phase, tuple(parties)))
-        return items
-
-    def _take_auction_inventory(
-        self,
-        state: EconomyState,
-        pending: Sequence[Operation],
-        held: Iterable[tuple[bytes, Operation]],
-    ) -> list[Held]:
-        submitted = _list_inventories(pending)
-        return inventories.list_held(state, self.me, submitted, list_executable(state, held))
-
-
-def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, AnyPhase]]:
-    for operation in pending:
-        if isinstance(operation.body, Inventory):
-            yield from ((item.task, item.phase) for item in operation.body.held)
 
 
 def _count_committed_bids(state: EconomyState, me: bytes) -> Counter[bytes]:
