@@ -2,6 +2,6 @@
 
 The agent is the part of a node that bids for tasks, runs them and checks others' results. `plan`
 turns the actions that tasks await from it (its duties) into operations, with prices from
-`strategies`. `quotes` and `pack_sizes` choose a buyer's terms, and `seating` a member's votes. None
-of this is consensus: the node submits the operations as any account could.
+`policy` and `strategies`. `quotes` and `pack_sizes` choose a buyer's terms, and `seating` a
+member's votes. None of this is consensus: the node submits the operations as any account could.
 """

@@ -206,10 +206,11 @@ class Planner(SellerPolicy):
         yield from list_possible_bids(duty)
 
     def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
-        committee = self.committee
-        return compute_bid_commitment(
-            committee.network, committee.id, duty.task, duty.round, self.me, price, salt
-        )
+        return compute_bid_commitment(*self._make_context(duty.task, duty.round), price, salt)
+
+    def _make_context(self, task: bytes, round_: int) -> tuple[bytes, bytes, bytes, int, bytes]:
+        """The fields that bind a commitment to this committee, task, round and agent."""
+        return self.committee.network, self.committee.id, task, round_, self.me
 
     def _seal_work(self, duty: Duty, outcomes: Outcomes) -> WorkCommitment | None:
         outcome = outcomes.get(duty.task)
@@ -291,7 +292,7 @@ class Planner(SellerPolicy):
         return WorkCommitment(task.id, task.round, None, sample.reason)
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
-        context = (self.committee.network, self.committee.id, task.id, task.round, self.me)
+        context = self._make_context(task.id, task.round)
         return compute_work_commitment(*context, sample.root, 0, self.derive_spot_salt(task))
 
     def _open_samples(
@@ -372,27 +373,15 @@ class Planner(SellerPolicy):
 
     def _compute_score_seal(self, duty: Duty, score: int) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "score")
-        committee = self.committee
-        return compute_score_commitment(
-            committee.network, committee.id, duty.task, duty.round, self.me, score, salt
-        )
+        return compute_score_commitment(*self._make_context(duty.task, duty.round), score, salt)
 
     def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
-        committee = self.committee
         digest = output.digest
         if isinstance(output, Output) and output.pack:
             digest = compute_pack_digest(digest, output.pack)
-        return compute_work_commitment(
-            committee.network,
-            committee.id,
-            duty.task,
-            duty.round,
-            self.me,
-            digest,
-            output.size_bytes,
-            salt,
-        )
+        context = self._make_context(duty.task, duty.round)
+        return compute_work_commitment(*context, digest, output.size_bytes, salt)
 
 
 def _count_committed_bids(state: EconomyState, me: bytes) -> Counter[bytes]:

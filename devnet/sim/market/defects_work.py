@@ -11,7 +11,7 @@ from devnet.sim.defects.patch import Defect, make
 
 TASKS = "protocols.economy.tasks"
 _ANY_FEE = (
-    "protocols.agents.plan:Planner.is_check_paid",
+    "protocols.agents.policy:SellerPolicy.is_check_paid",
     "ask <= self._stretch(duty, duty.check_fee)",
     "True",
 )
