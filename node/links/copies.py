@@ -12,8 +12,9 @@ from typing import Any
 
 import trio
 
-from node.links.host import Host, read_public_key
+from node.links.host import Host
 from node.links.link import RESET_SECONDS_MAX
+from node.links.peer_ids import read_public_key
 from node.links.yamux import shield_for
 from node.logger.lines import about
 from node.machine.beat import await_beat

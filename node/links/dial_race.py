@@ -6,8 +6,9 @@ from typing import Any
 
 import trio
 
-from node.links.host import DialError, Host, TurnedAway
+from node.links.host import Host
 from node.links.relayed import dial
+from node.links.swarm import DialError, TurnedAway
 
 HEAD_START_SECONDS = 0.25
 

@@ -29,7 +29,8 @@ from libp2p.utils.varint import read_varint_prefixed_bytes_limited
 from node.links.bans import VIOLATION
 from node.links.faults import Faults
 from node.links.gossip_control import clean
-from node.links.host import Host, read_public_key
+from node.links.host import Host
+from node.links.peer_ids import read_public_key
 from node.links.rate import RateLimit
 from node.links.yamux import shield_for
 from node.logger.lines import about

@@ -2,8 +2,8 @@
 
 `install()` applies them once and refuses another version, so that an upgrade is noticed: go through
 the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass can express stands in
-`node/links/yamux.py` (muxer), `node/links/host.py` (swarm, tasks) and `node/links/gossip.py`
-(pubsub).
+`node/links/yamux.py` (muxer), `node/links/swarm.py`, `node/links/host.py` (tasks) and
+`node/links/gossip.py` (pubsub).
 
 | symbol replaced | the trap |
 |---|---|

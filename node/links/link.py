@@ -16,9 +16,10 @@ from node.links.backlog import Backlog
 from node.links.circuit import is_circuit
 from node.links.dial_race import dial_any
 from node.links.framing import OutQueue
-from node.links.host import DialError, Host, TurnedAway
+from node.links.host import Host
 from node.links.rate import Pace, RateLimit
 from node.links.stream import BoundedStream
+from node.links.swarm import DialError, TurnedAway
 from node.links.yamux import shield_for
 from node.logger.lines import about
 from node.text.causes import name_cause
@@ -284,7 +285,7 @@ class Link:
     async def _retry_direct_dials(self, host: Host) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.
 
-        A direct connection closes the relayed ones (`node/links/host.py`), which ends this task.
+        A direct connection closes the relayed ones (`node/links/swarm.py`), which ends this task.
         """
         try:
             while True:

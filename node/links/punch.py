@@ -30,7 +30,9 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 from identity.keys import compute_peer_id
 from node.home.addresses import format_tcp_address
 from node.links.circuit import receive_message, send_message
-from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
+from node.links.host import DIAL_SECONDS_MAX, Host
+from node.links.peer_ids import make_peer_id, read_public_key
+from node.links.swarm import DialError
 from node.links.wire import find_tcp
 from node.links.yamux import shield_for
 from node.logger.lines import about

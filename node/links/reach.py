@@ -25,11 +25,13 @@ from multiaddr import Multiaddr  # type: ignore[import-untyped]
 from identity.keys import compute_peer_id
 from node.home.distance import Distance, find_distance
 from node.links.circuit import is_circuit, receive_message, send_message, write_circuit
-from node.links.host import DialError, Host, read_public_key
+from node.links.host import Host
 from node.links.names import resolve
+from node.links.peer_ids import read_public_key
 from node.links.rate import RateLimit
 from node.links.relayed import accept, reserve
 from node.links.standalone_relays import StandaloneRelays
+from node.links.swarm import DialError
 from node.links.yamux import shield_for
 from node.logger.lines import about
 from node.machine.beat import await_beat

@@ -34,7 +34,8 @@ from identity.keys import compute_peer_id
 from node.home.addresses import format_tcp_address
 from node.home.config import RelaySection
 from node.links.circuit import STOP_PROTOCOL, receive_message, send_message
-from node.links.host import Host, make_peer_id, read_public_key
+from node.links.host import Host
+from node.links.peer_ids import make_peer_id, read_public_key
 from node.links.rate import Pace
 from node.links.yamux import shield_for
 from node.logger.lines import about

@@ -12,7 +12,9 @@ from typing import Any
 import trio
 from libp2p.io.utils import read_exactly
 
-from node.links.host import HANDSHAKE_SECONDS_MAX, DialError, Host, read_public_key
+from node.links.host import HANDSHAKE_SECONDS_MAX, Host
+from node.links.peer_ids import read_public_key
+from node.links.swarm import DialError
 from node.links.yamux import shield_for
 from node.text.causes import name_cause
 from protocols.genesis import decode_genesis

@@ -11,7 +11,8 @@ from typing import Any
 import trio
 from libp2p.io.utils import read_exactly
 
-from node.links.host import HANDSHAKE_SECONDS_MAX, Host, read_public_key
+from node.links.host import HANDSHAKE_SECONDS_MAX, Host
+from node.links.peer_ids import read_public_key
 from node.links.yamux import shield_for
 from protocols.bounded import put_newest
 from protocols.rendezvous import PASS_BYTES, make_relay_pass

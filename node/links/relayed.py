@@ -21,8 +21,10 @@ from node.links.circuit import (
     send_message,
     write_circuit,
 )
-from node.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
+from node.links.host import DIAL_SECONDS_MAX, Host
+from node.links.peer_ids import make_peer_id, read_public_key
 from node.links.relay_pass import show_pass
+from node.links.swarm import DialError
 from node.text.causes import name_cause
 
 RENEW_SECONDS_MIN = 30.0

@@ -23,7 +23,8 @@ from node.links.bulk_gate import BulkGate
 from node.links.faults import Faults
 from node.links.features import ASK_AGAIN_SECONDS
 from node.links.framing import FrameSplitter, FrameViolation
-from node.links.host import STREAM_OPEN_SECONDS_MAX, Host, read_public_key
+from node.links.host import STREAM_OPEN_SECONDS_MAX, Host
+from node.links.peer_ids import read_public_key
 from node.links.speed import BULK_BYTES
 from node.links.wire import READ_BYTES, measure_rate
 from node.links.yamux import BYTE_SECONDS, READ_SECONDS, SILENCE_SECONDS_MAX

@@ -6,10 +6,11 @@ from typing import Any
 import trio
 
 from node.links.circuit import write_circuit
-from node.links.host import DialError, Host
+from node.links.host import Host
 from node.links.link import compute_retry
 from node.links.relay_accounts import AccountList, send_accounts
 from node.links.relayed import reserve
+from node.links.swarm import DialError
 
 _BACKOFF_STEPS_AFTER_SUCCESS = 3
 """The backoff restarts here, so that a relay which hangs up at once is not redialled at once."""

@@ -33,10 +33,11 @@ from node.links.framing import (
     cut_frames,
 )
 from node.links.gossip import Gossip, GossipMessage
-from node.links.host import Host, ListenError, make_peer_id, read_public_key
+from node.links.host import Host, ListenError
 from node.links.ipv6 import serve_ipv6
 from node.links.link import RESET_SECONDS_MAX, Link, LinkInfo
 from node.links.observed import ExternalAddressFinder
+from node.links.peer_ids import make_peer_id, read_public_key
 from node.links.punch import PUNCH_PROTOCOL, Puncher
 from node.links.reach import ASK_PROTOCOL, Reach
 from node.links.relay import Relay, RelayLimits

@@ -27,7 +27,7 @@ from node.home.addresses import is_websocket, parse_websocket
 from node.links import gossip, gossip_control, libp2p_shims
 from node.links.address_book import is_usable
 from node.links.circuit import RelayedStream, is_circuit, read_circuit, receive_message
-from node.links.host import make_peer_id, read_public_key
+from node.links.peer_ids import make_peer_id, read_public_key
 from node.links.punch import read_place
 from node.links.relayed import _read_observed_address as read_first_place
 from node.links.stream import BoundedStream

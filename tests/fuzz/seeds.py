@@ -35,7 +35,7 @@ from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import compute_peer_id
 from node.links.circuit import write_circuit
-from node.links.host import make_peer_id
+from node.links.peer_ids import make_peer_id
 from node.nearby.packets import write_answer, write_question
 from protocols.archive import CertificateRecord, LogsHeader, RecordWriter
 from protocols.evidence import Evidence, encode_file

@@ -29,7 +29,8 @@ NOT_FUZZED = {
     "node/nearby/search.py": {"find_nodes", "listen"},
     "node/replication/peer_logs.py": {"_handle_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
-    "node/links/host.py": {"_connect", "_wrap_websocket", "listen"},
+    "node/links/host.py": {"_connect", "listen"},
+    "node/links/swarm.py": {"wrap_websocket"},
     # What this node wrote itself.
     "node/links/ipv6.py": {"serve_ipv6", "accept"},
     "node/monitoring/evidence.py": {"load"},

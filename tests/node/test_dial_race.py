@@ -6,7 +6,8 @@ import pytest
 import trio
 
 from node.links.dial_race import dial_any
-from node.links.host import DIAL_SECONDS_MAX, DialError
+from node.links.host import DIAL_SECONDS_MAX
+from node.links.swarm import DialError
 
 
 def make_host(dialled, get_connection=lambda _peer: None):

@@ -16,8 +16,8 @@ from linking import address_of, make, running
 
 from node.links import libp2p_shims
 from node.links.gossip import GOSSIP_BYTES_MAX, PUBLISH_BURST_MAX, GossipMessage, RateLimit
-from node.links.host import read_public_key
 from node.links.libp2p_shims import GOSSIP_OUTBOUND_BYTES_MAX, CountedRpcQueue
+from node.links.peer_ids import read_public_key
 from node.links.transport import Transport
 from tests.waiting import until
 

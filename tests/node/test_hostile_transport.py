@@ -17,9 +17,11 @@ from libp2p.pubsub.pb.rpc_pb2 import RPC, PeerInfo
 from libp2p.utils.varint import encode_varint_prefixed
 from linking import LOOPBACK, address_of, exchange, find_link, make, running
 
-from node.links import framing, host, libp2p_shims, yamux
+from node.links import framing, libp2p_shims, swarm, yamux
 from node.links.bans import KEPT_OUT_SECONDS, SCORE_MAX, VIOLATION, Bans
-from node.links.host import DialError, Host, make_peer_id, read_public_key
+from node.links.host import Host
+from node.links.peer_ids import make_peer_id, read_public_key
+from node.links.swarm import DialError
 from node.links.transport import PeerAddress, Transport
 from tests.waiting import until
 
@@ -172,7 +174,7 @@ async def test_forged_gossip_is_blamed_on_whoever_sent_it():
 
 
 async def test_strangers_cannot_take_the_places_of_accounts(monkeypatch):
-    monkeypatch.setattr("node.links.host.STRANGERS_MAX", 3)
+    monkeypatch.setattr("node.links.swarm.STRANGERS_MAX", 3)
     account = make(2)
     victim = make(1, allow=lambda key: key == account.public_key)
     async with running(victim, account), contextlib.AsyncExitStack() as stack:
@@ -185,7 +187,7 @@ async def test_strangers_cannot_take_the_places_of_accounts(monkeypatch):
 
 
 async def test_who_becomes_a_member_keeps_its_place(monkeypatch):
-    monkeypatch.setattr("node.links.host.STRANGERS_MAX", 3)
+    monkeypatch.setattr("node.links.swarm.STRANGERS_MAX", 3)
     members: set[bytes] = set()
     account = make(2)
     victim = make(1, is_member=members.__contains__, allow=account.public_key.__eq__)
@@ -268,7 +270,7 @@ async def test_random_bytes_on_the_port():
 
 async def test_silent_connections_do_not_lock_others_out():
     async with attacked() as victim:
-        streams = [await open_tcp(victim) for _ in range(host.PENDING_PER_ADDRESS_MAX + 20)]
+        streams = [await open_tcp(victim) for _ in range(swarm.PENDING_PER_ADDRESS_MAX + 20)]
         assert await is_closed(streams[0])  # the oldest made place
         await exchange_with_newcomer(victim)
         for stream in streams:
@@ -280,7 +282,7 @@ async def test_who_has_spoken_is_not_dropped_for_the_silent():
         speaker = await open_tcp(victim)
         await speaker.send_all(b"\x13/multistream/1.0.0\n")
         assert await speaker.receive_some(1)  # an answer: it was heard
-        silent = [await open_tcp(victim) for _ in range(host.PENDING_PER_ADDRESS_MAX + 20)]
+        silent = [await open_tcp(victim) for _ in range(swarm.PENDING_PER_ADDRESS_MAX + 20)]
         assert await is_closed(silent[0])
         assert any(each.stream.has_spoken for each in victim._host.swarm._pending)
         for stream in (speaker, *silent):
@@ -356,7 +358,7 @@ async def test_tiny_frames_are_handled_a_few_at_a_turn():
 
 
 async def test_asking_for_replies_and_reading_none(monkeypatch):
-    monkeypatch.setattr(host.GuardedSwarm, "_find_pace", lambda *_: None)  # it would take a while
+    monkeypatch.setattr(swarm.GuardedSwarm, "_find_pace", lambda *_: None)  # it would take a while
     async with attacked() as victim, attacker(victim) as (enemy, connection):
         muxed = connection.muxed_conn
         pings = PING_SYN.pack(0, 2, 1, 0, 7) * 5_000
@@ -386,12 +388,12 @@ async def test_broken_yamux_frames(frame):
 
 
 async def test_many_connections_of_one_peer_and_many_strangers(monkeypatch):
-    monkeypatch.setattr("node.links.host.STRANGERS_PER_ADDRESS_MAX", 6)
+    monkeypatch.setattr("node.links.swarm.STRANGERS_PER_ADDRESS_MAX", 6)
     honest = {make(number).public_key for number in (2, 3)}
     async with attacked(allow=honest.__contains__) as victim, contextlib.AsyncExitStack() as stack:
         for number in range(100, 110):
             enemy, _ = await stack.enter_async_context(attacker(victim, bytes([number]) * 32))
-        for _ in range(host.CONNECTIONS_PER_PEER_MAX + 3):
+        for _ in range(swarm.CONNECTIONS_PER_PEER_MAX + 3):
             await enemy.dial(victim.public_key, victim.listen_addresses()[0])
         swarm = victim._host.swarm
         await until(lambda: len(swarm.connections[enemy.libp2p.get_id()]) <= 4)

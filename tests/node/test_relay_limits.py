@@ -11,7 +11,7 @@ from multiaddr import Multiaddr
 
 from identity.keys import PrivateKey
 from node.links.circuit import receive_message, send_message
-from node.links.host import make_peer_id, read_public_key
+from node.links.peer_ids import make_peer_id, read_public_key
 from node.links.relay import Pace, Relay, RelayLimits
 
 PEERS = [PrivateKey(bytes([n]) * 32).public for n in range(6)]

@@ -21,10 +21,10 @@ from node.links.circuit import (
     send_message,
     write_circuit,
 )
-from node.links.host import DialError
 from node.links.link import AWAY_SECONDS, Link
 from node.links.relay import PLACE_SECONDS, RelayLimits
 from node.links.relayed import compute_renewal_delay, wrap
+from node.links.swarm import DialError
 from node.links.transport import PeerAddress
 from tests.waiting import until
 

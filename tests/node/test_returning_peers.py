@@ -6,9 +6,10 @@ import pytest
 import trio
 
 from node.links.faults import Faults
-from node.links.host import STREAM_OPEN_SECONDS_MAX, DialError
+from node.links.host import STREAM_OPEN_SECONDS_MAX
 from node.links.link import AWAY_SECONDS, Link
 from node.links.side_streams import SideStreams
+from node.links.swarm import DialError
 
 PEER = bytes(32)
 

@@ -9,10 +9,10 @@ from linking import LOOPBACK, NETWORK, exchange, make, running
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
 from node.features.joining.peers.relays import RelayChoice
-from node.links.host import DialError
 from node.links.relay import RelayLimits
 from node.links.relay_accounts import LISTED_ACCOUNTS_MAX, AccountList
 from node.links.relay_server import serve_relay
+from node.links.swarm import DialError
 from node.links.transport import PeerAddress, Transport
 from protocols.genesis import Genesis, Member
 from tests.waiting import until

@@ -19,8 +19,10 @@ from econode.text.quantities import Unclear
 from node.features.joining.invitations.founding import read_founders
 from node.home.addresses import check_dialable, parse_websocket
 from node.home.config_file import load_config
-from node.links import accounts, host, websocket
-from node.links.host import DialError, ListenError, make_peer_id
+from node.links import accounts, host, swarm, websocket
+from node.links.host import ListenError
+from node.links.peer_ids import make_peer_id
+from node.links.swarm import DialError
 from node.links.transport import Inbound, PeerAddress
 from node.links.web_dial import find_proxy
 from node.links.websocket import Framing
@@ -170,7 +172,7 @@ def test_which_addresses_go_through_the_proxy(monkeypatch):
 
 
 async def test_unfinished_requests_count_as_handshakes_and_a_browser_is_told(monkeypatch):
-    monkeypatch.setattr(host, "PENDING_PER_ADDRESS_MAX", 4)
+    monkeypatch.setattr(swarm, "PENDING_PER_ADDRESS_MAX", 4)
     node, worker = make(1, WS), make(2, [])
     async with running(node, worker), contextlib.AsyncExitStack() as stack:
         connect = partial(trio.open_tcp_stream, "127.0.0.1", _read_port(node))

@@ -21,7 +21,8 @@ from identity import envelope, keys, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
 from node.consensus.driver import VIOLATION_BYTES
-from node.links.host import DialError, Host
+from node.links.host import Host
+from node.links.swarm import DialError
 from node.problem import Problem
 from protocols.committee import Committee
 from protocols.economy.members.fees import SHARED_MIN

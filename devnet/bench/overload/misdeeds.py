@@ -27,7 +27,8 @@ from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, parse_peer_id
 from node.home.folder import Home
-from node.links.host import Host, make_peer_id
+from node.links.host import Host
+from node.links.peer_ids import make_peer_id
 from protocols.blob_messages import CHUNK_BYTES, BlobWant
 from protocols.economy.operations.operation import (
     OPERATION_KIND,

@@ -10,7 +10,7 @@ from identity.keys import PrivateKey
 from node.features.joining.peers import dialler
 from node.links import address_book
 from node.links.address_book import AddressBook, Standing
-from node.links.host import DialError
+from node.links.swarm import DialError
 from node.machine.clock import read_clock_ms
 from protocols.addresses import AddressRecord, sign_record
 

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import trio
 
-from node.links.host import DialError
 from node.links.rate import RateLimit
+from node.links.swarm import DialError
 from protocols.bounded import put_newest
 
 DIALS_PER_SECOND_MAX = 0.5

@@ -16,7 +16,8 @@ from libp2p.network.stream.exceptions import StreamEOF, StreamError
 
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.links.host import DialError, Host
+from node.links.host import Host
+from node.links.swarm import DialError
 from node.links.wire import READ_BYTES
 from node.place import NodeContext
 from node.problem import Problem
