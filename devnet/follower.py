@@ -10,7 +10,12 @@ from node.client import client
 from node.client.client import NodeClient
 from node.home.folder import Home
 from node.problem import Problem
-from node.schemas import service
+from node.schemas.capabilities import Capabilities
+from node.schemas.connections import Peers
+from node.schemas.credits import Stake
+from node.schemas.log import LogEntry
+from node.schemas.status import Status
+from node.schemas.views import Reputation
 
 ENTRIES_PER_READ = 64
 FACTS_EVERY_S = 0.25
@@ -22,16 +27,16 @@ RETRY_S = 0.2
 class Sight:
     """The last known status of a node. `error` is empty while it answers."""
 
-    status: service.Status | None = None
-    peers: service.Peers | None = None
-    capabilities: service.Capabilities | None = None
-    stake: service.Stake | None = None
-    reputation: service.Reputation | None = None
+    status: Status | None = None
+    peers: Peers | None = None
+    capabilities: Capabilities | None = None
+    stake: Stake | None = None
+    reputation: Reputation | None = None
     rss_bytes_max: int = 0
     error: str = "not started"
 
 
-Arrival = tuple[float, service.LogEntry]
+Arrival = tuple[float, LogEntry]
 """The time when a node reported a log entry (by this machine's timer), and the entry."""
 
 

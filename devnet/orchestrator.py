@@ -38,7 +38,7 @@ from node.features.pooling.exec.routes import BIDS
 from node.home.folder import Home
 from node.machine.installation import make_command
 from node.problem import Problem
-from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
+from node.schemas.tasks import TASKS_PER_REQUEST_MAX, TaskRequest
 
 READY_S_MAX = 120.0
 STALL_S_MAX = 120.0

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from node.features.tasks.tasks.commands.phases import read_state
-from node.schemas.service import FINAL_STATES
+from node.schemas.tasks import FINAL_STATES
 
 RECENT_MAX = 8
 

@@ -9,7 +9,7 @@ from rich.text import Text
 
 from devnet.progress import TaskLine
 from devnet.roles import BYZANTINE
-from node.schemas.service import TASK_STATES
+from node.schemas.tasks import TASK_STATES
 
 SHORT_ID_CHARS = 6
 BAR_COLUMNS = 32

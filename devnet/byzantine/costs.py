@@ -19,7 +19,7 @@ from crdt.subjects import AuctionFact
 from devnet.history import History, HistoryEntry
 from devnet.roles import BYZANTINE, LEADERS, Role
 from identity.keys import compute_peer_id
-from node.schemas.service import Peers
+from node.schemas.connections import Peers
 from protocols.auction.clearing import Contest, Outcome, clear
 
 Roles = Mapping[bytes, Role]

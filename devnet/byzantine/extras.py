@@ -12,8 +12,8 @@ from node.client.client import NodeClient
 from node.home.config import Want
 from node.home.config_file import render_table
 from node.home.folder import Home
-from node.schemas.service import TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskRequest
 
 PANEL_MAX = 3
 BUDGET = 200

@@ -16,8 +16,8 @@ from devnet.workload import choose_files, read_file
 from node import file_stats
 from node.client.client import NodeClient
 from node.problem import Problem
-from node.schemas.service import Task, TaskRequest
 from node.schemas.task_options import PLAIN, TaskOptions
+from node.schemas.tasks import Task, TaskRequest
 from protocols.economy.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
 
 Chore = Callable[[Town, random.Random], None]

@@ -10,7 +10,7 @@ from identity.schema import U63_MAX
 from node.pages import is_hex
 from node.problem import Problem
 from node.schemas.peer_ids import read_peer_id
-from node.schemas.service import PREFIX_MIN
+from node.schemas.tasks import PREFIX_MIN
 
 NAME_CHARS_MAX = 64
 CURSOR_CHARS_MAX = 1_024

@@ -37,7 +37,14 @@ from node.monitoring.alarms import list_alarms, list_warnings
 from node.pages import cut_page
 from node.place import Place
 from node.problem import Problem
-from node.schemas import service
+from node.schemas import credits as credit_schemas
+from node.schemas.capabilities import Capabilities
+from node.schemas.credits import ACCOUNTS_PER_PAGE_MAX, Account, Stake, Unbonding
+from node.schemas.facts import describe_fact
+from node.schemas.log import LogEntry, LogPage, choose_gaps
+from node.schemas.members import CommitteeMember, Members, MemberVote, Replacement
+from node.schemas.operations import Accepted, Executed
+from node.schemas.status import OwnTrade, Status
 from node.schemas.task_options import TaskState
 from node.services.log_news import LogNews
 from node.services.orders import order, order_fact, order_transfer, require_rules, tell_fact
@@ -101,7 +108,7 @@ class CommitteeService(TaskService):
 
     # --- the committee ------------------------------------------------------------------------
 
-    async def status(self) -> service.Status:
+    async def status(self) -> Status:
         await trio.lowlevel.checkpoint()
         node = self._node
         place = self._place
@@ -115,7 +122,7 @@ class CommitteeService(TaskService):
             roles.append("agent")
         if core.memory.is_observing():
             roles.append("observing")
-        return service.Status(
+        return Status(
             peer_id=compute_peer_id(node.key.public),
             network=node.genesis.name,
             network_id=node.network.hex(),
@@ -161,11 +168,11 @@ class CommitteeService(TaskService):
             partners=node.services[Partners].describe() if place is node.main else None,
         )
 
-    def _describe_trade(self) -> service.OwnTrade:
+    def _describe_trade(self) -> OwnTrade:
         state = self._place.chain.state
         me = self._node.key.public
         tasks = state.books.tasks.values()
-        return service.OwnTrade(
+        return OwnTrade(
             free=state.stake.get(me, "free"),
             bonded=state.stake.get(me, "bonded"),
             held=state.stake.get(me, "locked") + state.stake.get(me, "escrow"),
@@ -175,7 +182,7 @@ class CommitteeService(TaskService):
             buying=sum(task.requester == me for task in tasks),
         )
 
-    async def capabilities(self) -> service.Capabilities:
+    async def capabilities(self) -> Capabilities:
         await trio.lowlevel.checkpoint()
         state = self._place.chain.state
         return list_offered(state.offers(), self._node.logs.directory, state.books.agents)
@@ -185,9 +192,9 @@ class CommitteeService(TaskService):
     async def stake(
         self,
         account: str | None,
-        limit: int = service.ACCOUNTS_PER_PAGE_MAX,
+        limit: int = ACCOUNTS_PER_PAGE_MAX,
         cursor: str | None = None,
-    ) -> service.Stake:
+    ) -> Stake:
         """Return the balances of all accounts, a page at a time, or of one account.
 
         An account that never held credits shows zeros. A light node (one that holds no log) lists
@@ -200,17 +207,17 @@ class CommitteeService(TaskService):
         totals = self._place.chain.state.stake.totals()
         accounts = list(view.accounts()) if account is None else [parse_peer_id(account)]
         keys, next_cursor = cut_page(accounts, bytes.hex, limit, cursor)
-        return service.Stake(
+        return Stake(
             position=self._place.chain.get_position(),
             accounts=tuple(
-                service.Account(
+                Account(
                     peer_id=compute_peer_id(key),
                     free=view.get(key, "free"),
                     bonded=view.get(key, "bonded"),
                     locked=view.get(key, "locked"),
                     escrow=view.get(key, "escrow"),
                     unbondings=tuple(
-                        service.Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
+                        Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
                         for unbonding in self._place.chain.state.unbondings(key)
                     ),
                 )
@@ -224,28 +231,26 @@ class CommitteeService(TaskService):
             next=next_cursor,
         )
 
-    async def _fetch_stake_from_members(
-        self, light: Following, account: str | None
-    ) -> service.Stake:
+    async def _fetch_stake_from_members(self, light: Following, account: str | None) -> Stake:
         me = self._node.key.public
         key = me if account is None else parse_peer_id(account)
         books = self._place.chain.state.books
         row = extract_account(books, me) if key == me else await light.read_account(key)
         free, bonded, locked, escrow = row.balances if row else (0, 0, 0, 0)
         unbondings = row.unbondings if row else ()
-        balances = service.Account(
+        balances = Account(
             peer_id=compute_peer_id(key),
             free=free,
             bonded=bonded,
             locked=locked,
             escrow=escrow,
             unbondings=tuple(
-                service.Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
+                Unbonding(amount=unbonding.amount, due_ms=unbonding.due_ms)
                 for unbonding in unbondings
             ),
         )
         transit, treasury, burned, minted = map(books.stake.get_total, TOTAL_BUCKETS)
-        return service.Stake(
+        return Stake(
             position=books.position,
             accounts=(balances,),
             transit=transit,
@@ -255,11 +260,11 @@ class CommitteeService(TaskService):
             conserved=None,
         )
 
-    async def transfer(self, to: str, amount: int) -> service.Executed:
+    async def transfer(self, to: str, amount: int) -> Executed:
         body = Transfer(to=parse_peer_id(to), amount=amount)
         return _describe_payment(await order_transfer(self._place, body), body)
 
-    async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
+    async def pay_all(self, payments: Sequence[credit_schemas.Transfer]) -> Executed:
         """Pay several accounts from this node's account atomically: all payments are made, or none.
 
         Problems: `rules-too-old`, `insufficient-credits`, `unknown-account`, `too-many-accounts`.
@@ -273,7 +278,7 @@ class CommitteeService(TaskService):
             self._place, body, lambda fact: isinstance(fact, facts.PaidAll) and fact.account == me
         )
 
-    async def members(self) -> service.Members:
+    async def members(self) -> Members:
         await trio.lowlevel.checkpoint()
         node = self._node
         state = self._place.chain.state
@@ -283,21 +288,21 @@ class CommitteeService(TaskService):
         votes = sorted(state.votes().items())
         is_main = self._place is node.main
         gatekeeper = self.services[SeatBook].find_gatekeeper() if is_main else None
-        return service.Members(
+        return Members(
             epoch=committee.epoch,
             start=committee.start,
             n=committee.n,
             f=committee.f,
             q=committee.q,
             members=tuple(
-                service.CommitteeMember(
+                CommitteeMember(
                     peer_id=compute_peer_id(key),
                     address=addresses.get(key, ""),
                     bonded=state.stake.get(key, "bonded"),
                     connected=key in connected or key == node.key.public,
                     clock_ahead_ms=self._place.seat.core.clock.get_ahead_ms(key),
                     votes=tuple(
-                        service.MemberVote(
+                        MemberVote(
                             voter=compute_peer_id(voter),
                             successor=None if successor is None else compute_peer_id(successor),
                         )
@@ -311,7 +316,7 @@ class CommitteeService(TaskService):
             applicants=list_applicants(self._place),
             seats_by_consent=state.books.has_seats_by_consent,
             replacements=tuple(
-                service.Replacement(
+                Replacement(
                     compute_peer_id(succession.account),
                     compute_peer_id(succession.successor),
                     succession.due_ms,
@@ -320,7 +325,7 @@ class CommitteeService(TaskService):
             ),
         )
 
-    async def join_committee(self, bond: int | None) -> service.Executed:
+    async def join_committee(self, bond: int | None) -> Executed:
         """Make this node a member of the committee, staking `bond` credits.
 
         Problems: `already-member`, `banned`, `bond-too-small`, `committee-full`, `epoch-full`,
@@ -328,7 +333,7 @@ class CommitteeService(TaskService):
         """
         return await self.services[Application].join(self._place, bond)
 
-    async def leave_committee(self) -> service.Executed:
+    async def leave_committee(self) -> Executed:
         """End this node's membership of the committee.
 
         Problems: `not-a-member`, `members-needed`, `epoch-full`, `quorum-needed`;
@@ -354,7 +359,7 @@ class CommitteeService(TaskService):
             await self._require_quorum_of_others()
         return await self._execute_for_own_account(LeaveCommittee(), facts.MemberLeft)
 
-    async def hand_over(self, machine: str) -> service.Executed:
+    async def hand_over(self, machine: str) -> Executed:
         """Give the only seat to one of the owner's machines. Problem: `seat-not-handed-over`."""
         return await hand_over(self._place, parse_peer_id(machine))
 
@@ -371,14 +376,14 @@ class CommitteeService(TaskService):
                 status=409,
             )
 
-    async def bond(self, amount: int) -> service.Executed:
+    async def bond(self, amount: int) -> Executed:
         """Stake `amount` of this node's spendable credits as a bond, which it loses if it cheats.
 
         Problems: `banned`, `insufficient-credits`.
         """
         return await self._execute_for_own_account(Bond(amount=amount), facts.Bonded)
 
-    async def unbond(self, amount: int) -> service.Executed:
+    async def unbond(self, amount: int) -> Executed:
         """Begin to withdraw `amount` of this node's staked credits, which become spendable after a
         delay.
 
@@ -386,9 +391,7 @@ class CommitteeService(TaskService):
         """
         return await self._execute_for_own_account(Unbond(amount=amount), facts.UnbondingBegan)
 
-    async def _execute_for_own_account(
-        self, body: AnyBody, kind: type[OwnFact]
-    ) -> service.Executed:
+    async def _execute_for_own_account(self, body: AnyBody, kind: type[OwnFact]) -> Executed:
         """Have the committee execute a request, and return the resulting event of type `kind` about
         this node's account."""
         me = self._node.key.public
@@ -398,7 +401,7 @@ class CommitteeService(TaskService):
 
     # --- the log ------------------------------------------------------------------------------
 
-    async def facts(self, position: int, limit: int) -> service.LogPage:
+    async def facts(self, position: int, limit: int) -> LogPage:
         """Return up to `limit` entries of the committee's log, starting at `position`. The page is
         empty if the log has not reached that position."""
         batches = await self._node.ledger.read_batches(
@@ -409,20 +412,20 @@ class CommitteeService(TaskService):
             for batch in batches
         )
         gaps = await self._node.ledger.read_gaps(self._committee)
-        return service.LogPage(
+        return LogPage(
             entries=entries,
             next=entries[-1].position + 1 if entries else position,
-            not_held=service.choose_gaps(gaps, position, entries, limit),
+            not_held=choose_gaps(gaps, position, entries, limit),
         )
 
-    def _describe_entry(self, entry: Entry, entry_facts: Iterable[Fact]) -> service.LogEntry:
+    def _describe_entry(self, entry: Entry, entry_facts: Iterable[Fact]) -> LogEntry:
         header = entry.header
-        return service.LogEntry(
+        return LogEntry(
             position=header.position,
             time_ms=header.time_ms,
             hash=header.hash().hex(),
             certified=header.position <= self._place.seat.core.heads.certified,
-            facts=tuple(map(service.describe_fact, entry_facts)),
+            facts=tuple(map(describe_fact, entry_facts)),
         )
 
     async def await_task_change(self, prefix: str, state: TaskState) -> None:
@@ -434,7 +437,7 @@ class CommitteeService(TaskService):
                 return
             await self.news.wait_task_fact(bytes.fromhex(split_id(task.id)[0]), position)
 
-    async def wait_facts(self, position: int, limit: int) -> service.LogPage:
+    async def wait_facts(self, position: int, limit: int) -> LogPage:
         """Wait until the committee's log has an entry at `position`, then return up to `limit`
         entries from there on."""
         while True:
@@ -443,7 +446,7 @@ class CommitteeService(TaskService):
                 entries = tuple(
                     self._describe_entry(executed.entry, executed.facts) for executed in recent
                 )
-                return service.LogPage(entries=entries, next=recent[-1].position + 1, not_held=())
+                return LogPage(entries=entries, next=recent[-1].position + 1, not_held=())
             if position <= self._place.chain.get_position():
                 await self._node.ledger.flush()
                 page = await self.facts(position, limit)
@@ -451,7 +454,7 @@ class CommitteeService(TaskService):
                     return page
             await log_grew.wait()
 
-    async def submit_operation(self, statement: bytes) -> service.Accepted:
+    async def submit_operation(self, statement: bytes) -> Accepted:
         """Forward an already signed request to the committee, without waiting for its execution.
 
         Problems: `invalid-operation`, `not-admitted` (no funds, or a nonce that is used or too far
@@ -468,7 +471,7 @@ class CommitteeService(TaskService):
             return step
 
         node.driver.post(submit)
-        return service.Accepted(operation=hashlib.sha256(statement).hexdigest())
+        return Accepted(operation=hashlib.sha256(statement).hexdigest())
 
     def _check_operation(self, statement: bytes) -> None:
         """Raise `Problem` for a signed request that every member would silently drop, so that the
@@ -491,7 +494,7 @@ class CommitteeService(TaskService):
             )
 
 
-def _describe_payment(ordered: Ordered, transfer: Transfer) -> service.Executed:
+def _describe_payment(ordered: Ordered, transfer: Transfer) -> Executed:
     request = ordered.request
     # An earlier release combined transfers into one `pay_all` operation. A request that is repeated
     # under its idempotency key may still find such an operation.

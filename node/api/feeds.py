@@ -17,8 +17,8 @@ from node.api.committee_service import CommitteeService
 from node.api.event_stream import ReadEvents, parse_position
 from node.api.node_service import NodeService
 from node.features.joining.data.service import DataService
+from node.schemas.connections import Peer
 from node.schemas.events import LedgerTopic, Start, list_events
-from node.schemas.service import Peer
 from node.schemas.views import ViewsUpdate
 from node.services.views import ViewsService
 

@@ -29,7 +29,11 @@ from node.opener import PLACES_MAX
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
 from node.replication.blob_store import BlobError, StoreFull
-from node.schemas import service
+from node.schemas.blobs import BlobsStored, BlobStored
+from node.schemas.committees import Committee, CommitteeRole, Committees, FormRequest
+from node.schemas.connections import Peer, Peers
+from node.schemas.facts import describe_fact
+from node.schemas.operations import Executed
 from node.services.orders import order
 from node.services.proofs import ProofService
 from protocols.economy.committee_model import Formed, Proposal
@@ -127,11 +131,11 @@ class NodeService:
             " member of and those in [committees] follow",
         )
 
-    async def peers(self) -> service.Peers:
+    async def peers(self) -> Peers:
         await trio.lowlevel.checkpoint()
-        return service.Peers(
+        return Peers(
             peers=tuple(
-                service.Peer(
+                Peer(
                     peer_id=compute_peer_id(link.peer),
                     address=link.multiaddr,
                     connected=link.connected,
@@ -183,7 +187,7 @@ class NodeService:
         await trio.lowlevel.checkpoint()
         self._stop.set()
 
-    async def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
+    async def put_blob(self, data: bytes, sealed: bool = False) -> BlobStored:
         """Store `data` on this node as the input for future tasks, and return its hash and size.
 
         It may be at most BLOB_BYTES_MAX long. With `sealed` it is encrypted, so that only the
@@ -191,7 +195,7 @@ class NodeService:
         """
         return (await self.put_blobs([data], sealed)).blobs[0]
 
-    async def put_blobs(self, blobs: Sequence[bytes], sealed: bool = False) -> service.BlobsStored:
+    async def put_blobs(self, blobs: Sequence[bytes], sealed: bool = False) -> BlobsStored:
         """Store several inputs for future tasks on this node, and return the hash and size of each.
 
         `sealed` encrypts them, as in `put_blob`.
@@ -203,16 +207,16 @@ class NodeService:
         except (BlobError, StoreFull) as error:
             raise Problem("blob-refused", str(error), status=413) from None
         stored = (
-            service.BlobStored(digest=digest.hex(), size_bytes=len(data))
+            BlobStored(digest=digest.hex(), size_bytes=len(data))
             for digest, data in zip(digests, blobs, strict=True)
         )
-        return service.BlobsStored(blobs=tuple(stored))
+        return BlobsStored(blobs=tuple(stored))
 
     # --- committees ---------------------------------------------------------------------------
 
-    async def committees(self) -> service.Committees:
+    async def committees(self) -> Committees:
         await trio.lowlevel.checkpoint()
-        committees: list[service.Committee] = []
+        committees: list[Committee] = []
         for place in self._node.places.values():
             state = place.chain.state
             if place is self._node.main:
@@ -221,11 +225,11 @@ class NodeService:
             committees += [
                 self._describe_proposal(place, proposal) for proposal in state.proposals()
             ]
-        return service.Committees(
+        return Committees(
             committees=tuple(add_load(self._node, committee) for committee in committees)
         )
 
-    async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
+    async def form_committee(self, parent: str, terms: FormRequest) -> Executed:
         """Propose a new committee to the existing committee called `parent`.
 
         Problems: `not-found`, and the reasons in docs/spec/protocol-operations.md with `-` for `_`.
@@ -237,7 +241,7 @@ class NodeService:
         id_ = compute_formed_id(self._node.network, place.id, ordered.request.digest)
         return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
 
-    async def consent_committee(self, parent: str, committee: str) -> service.Executed:
+    async def consent_committee(self, parent: str, committee: str) -> Executed:
         """Agree to become a member of a new committee that was proposed in the committee `parent`.
 
         `committee` is the proposal's id. The returned fact is `committee_formed` if this was the
@@ -255,9 +259,9 @@ class NodeService:
         ordered = await order(self._find_place(parent), ConsentCommittee(id_))
         return _describe(ordered.request.digest, ordered.position, ordered.facts, id_)
 
-    def _describe_main(self, main: Place) -> service.Committee:
+    def _describe_main(self, main: Place) -> Committee:
         members = self._node.genesis.members
-        return service.Committee(
+        return Committee(
             name=main.name,
             id=main.id.hex(),
             parent=None,
@@ -269,10 +273,10 @@ class NodeService:
             role=_get_role(main, main.committee.is_member(self._node.key.public)),
         )
 
-    def _describe_formed(self, parent: Place, formed: Formed) -> service.Committee:
+    def _describe_formed(self, parent: Place, formed: Formed) -> Committee:
         place = self._node.places.get(formed.committee)
         members = formed.members if place is None else place.committee.members
-        return service.Committee(
+        return Committee(
             name=parent.name_child(formed.name),
             id=formed.committee.hex(),
             parent=parent.name,
@@ -284,8 +288,8 @@ class NodeService:
             role=_get_role(place, self._node.key.public in members),
         )
 
-    def _describe_proposal(self, parent: Place, proposal: Proposal) -> service.Committee:
-        return service.Committee(
+    def _describe_proposal(self, parent: Place, proposal: Proposal) -> Committee:
+        return Committee(
             name=parent.name_child(proposal.name),
             id=proposal.committee.hex(),
             parent=parent.name,
@@ -299,7 +303,7 @@ class NodeService:
         )
 
 
-def _get_role(place: Place | None, is_member: bool) -> service.CommitteeRole:
+def _get_role(place: Place | None, is_member: bool) -> CommitteeRole:
     if place is None:
         return "none"
     return "member" if is_member else "observer"
@@ -307,7 +311,7 @@ def _get_role(place: Place | None, is_member: bool) -> service.CommitteeRole:
 
 def _describe(
     operation: bytes, position: int, logged: tuple[Fact, ...], committee: bytes
-) -> service.Executed:
+) -> Executed:
     """Build the API response to proposing or consenting to a committee, from the last of the logged
     events that is about forming it."""
     kinds = facts.CommitteeProposed | facts.CommitteeConsented | facts.CommitteeFormed
@@ -315,6 +319,4 @@ def _describe(
         event for event in logged if isinstance(event, kinds) and event.committee == committee
     ]
     fact = forming[-1]
-    return service.Executed(
-        operation=operation.hex(), position=position, fact=service.describe_fact(fact)
-    )
+    return Executed(operation=operation.hex(), position=position, fact=describe_fact(fact))

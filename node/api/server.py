@@ -1,6 +1,6 @@
 """The HTTP server of the local API, for this node's owner (FastAPI on Hypercorn's trio worker).
 
-Responses are the structs of `node/schemas/service.py` as JSON, and failures are problem+json (RFC
+Responses are the structs of `node/schemas/` as JSON, and failures are problem+json (RFC
 9457). Changes of state stream as Server-Sent Events. `Api.stop` ends the streams before the server,
 which would otherwise wait for them.
 """

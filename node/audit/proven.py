@@ -33,7 +33,7 @@ from identity.keys import compute_peer_id, parse_peer_id
 from node.audit.verify import make_chain
 from node.schemas.answer import Answer, FactDocument
 from node.schemas.facts import describe_fact
-from node.schemas.service import HexDigest
+from node.schemas.tasks import HexDigest
 from node.text.files import explain_json, parse_json
 from protocols.economy.chain import Chain
 from protocols.genesis import Genesis

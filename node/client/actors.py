@@ -2,7 +2,7 @@
 
 from node.client.http import HttpClient
 from node.features.extras.actors import routes, schemas
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 PATH = routes.DEPLOY.path
 

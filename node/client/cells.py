@@ -2,7 +2,7 @@
 
 from node.client.http import HttpClient
 from node.features.extras.cells import routes, schemas
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 
 class CellClient:

@@ -38,10 +38,20 @@ from node.features.tasks.tasks.schemas import TaskLog
 from node.home.folder import Home
 from node.problem import Problem
 from node.routes import core as routes
-from node.schemas import service
 from node.schemas import upgrades as service_upgrades
 from node.schemas import views as service_views
-from node.schemas.task_options import PLAIN, TaskOptions
+from node.schemas.blobs import BlobStored
+from node.schemas.capabilities import Capabilities
+from node.schemas.committees import Committees, ConsentRequest, FormRequest
+from node.schemas.connections import Peers
+from node.schemas.credits import Bond, Payments, Stake, Transfer
+from node.schemas.log import LogEntry, LogPage
+from node.schemas.members import Join, Members, Vote
+from node.schemas.operations import Accepted, Executed
+from node.schemas.status import Health, Status
+from node.schemas.task_options import PLAIN, TaskAnswer, TaskOptions
+from node.schemas.tasks import Task, TaskBatch, TaskPage, TaskRequest, TasksSubmitted
+from node.schemas.views import Reputation
 
 if TYPE_CHECKING:  # only `prove` needs this type
     from econode.formats.subject import Subject
@@ -61,13 +71,13 @@ POLL_S = 1.0
 class NodeClient(HttpClient):
     """One method for each of the API's routes."""
 
-    def health(self) -> service.Health:
+    def health(self) -> Health:
         return self.call(routes.HEALTH)
 
-    def status(self) -> service.Status:
+    def status(self) -> Status:
         return self.call(routes.STATUS)
 
-    def peers(self) -> service.Peers:
+    def peers(self) -> Peers:
         return self.call_pages(routes.PEERS, "peers")
 
     @property
@@ -110,21 +120,21 @@ class NodeClient(HttpClient):
     def tokens(self) -> TokenClient:
         return TokenClient(self)
 
-    def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
+    def put_blob(self, data: bytes, sealed: bool = False) -> BlobStored:
         """Upload a task's input. With `sealed` it is encrypted for its sellers and checkers."""
         params = {"sealed": "true"} if sealed else {}
         return self.call(routes.PUT_BLOB, data, **params)
 
     def submit_tasks(
         self,
-        tasks: Sequence[service.TaskRequest],
+        tasks: Sequence[TaskRequest],
         budget: int | None = None,
         duration_ms: int | None = None,
         options: TaskOptions = PLAIN,
         paced: bool = False,
         anywhere: bool = False,
-    ) -> service.TasksSubmitted:
-        batch = service.TaskBatch(
+    ) -> TasksSubmitted:
+        batch = TaskBatch(
             tasks=tuple(tasks), budget=budget, duration_ms=duration_ms, options=options, paced=paced
         )
         submitted = self.call(
@@ -136,18 +146,18 @@ class NodeClient(HttpClient):
 
     def tasks(
         self, state: str | None = None, limit: int = 100, cursor: str | None = None
-    ) -> service.TaskPage:
+    ) -> TaskPage:
         params = {"state": state, "limit": limit, "cursor": cursor}
         return self.call(tasks_routes.LIST, **params)
 
-    def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> service.Task:
-        body = service.TaskAnswer(paid_ppm=paid_ppm)
+    def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> Task:
+        body = TaskAnswer(paid_ppm=paid_ppm)
         return self.call(tasks_routes.ANSWER, body, prefix=quote(prefix), judged=judged)
 
-    def cancel_task(self, prefix: str) -> service.Task:
+    def cancel_task(self, prefix: str) -> Task:
         return self.call(tasks_routes.CANCEL, prefix=quote(prefix))
 
-    def task(self, prefix: str) -> service.Task:
+    def task(self, prefix: str) -> Task:
         return self.call(tasks_routes.SHOW, prefix=quote(prefix))
 
     def task_log(self, prefix: str, agent: str | None = None, offset: int = 0) -> TaskLog:
@@ -170,17 +180,17 @@ class NodeClient(HttpClient):
             for event in self._stream(routes.WATCH_VIEWS.path, {}, service_views.ViewsUpdate):
                 yield event.position, base64.b64decode(event.update)
 
-    def stake(self, account: str | None = None) -> service.Stake:
+    def stake(self, account: str | None = None) -> Stake:
         return self.call_pages(routes.STAKE, "accounts", account=account)
 
-    def transfer(self, to: str, amount: int) -> service.Executed:
-        body = service.Transfer(to=to, amount=amount)
+    def transfer(self, to: str, amount: int) -> Executed:
+        body = Transfer(to=to, amount=amount)
         return self.call(routes.TRANSFER, body)
 
-    def pay_all(self, payments: Mapping[str, int]) -> service.Executed:
+    def pay_all(self, payments: Mapping[str, int]) -> Executed:
         """Pay several accounts atomically. `payments` maps PeerIds to amounts."""
-        transfers = tuple(service.Transfer(to=to, amount=amount) for to, amount in payments.items())
-        return self.call(routes.PAY_ALL, service.Payments(payments=transfers))
+        transfers = tuple(Transfer(to=to, amount=amount) for to, amount in payments.items())
+        return self.call(routes.PAY_ALL, Payments(payments=transfers))
 
     def export(self, to: str, amount: int, to_committee: str) -> Crossing:
         body = CrossingRequest(to=to, amount=amount, to_committee=to_committee)
@@ -194,7 +204,7 @@ class NodeClient(HttpClient):
 
     def fund_tasks(
         self,
-        tasks: Sequence[service.TaskRequest],
+        tasks: Sequence[TaskRequest],
         budget: int | None,
         duration_ms: int | None,
         funded_by: str,
@@ -218,40 +228,38 @@ class NodeClient(HttpClient):
     def crossings(self) -> Crossings:
         return self.call_pages(crossings_routes.CROSSINGS, "crossings")
 
-    def bond(self, amount: int) -> service.Executed:
-        return self.call(routes.BOND, service.Bond(amount=amount))
+    def bond(self, amount: int) -> Executed:
+        return self.call(routes.BOND, Bond(amount=amount))
 
-    def unbond(self, amount: int) -> service.Executed:
-        return self.call(routes.UNBOND, service.Bond(amount=amount))
+    def unbond(self, amount: int) -> Executed:
+        return self.call(routes.UNBOND, Bond(amount=amount))
 
-    def members(self) -> service.Members:
+    def members(self) -> Members:
         return self.call_pages(routes.MEMBERS, "members")
 
-    def join_committee(
-        self, bond: int | None = None, replaces: str | None = None
-    ) -> service.Executed:
-        body = service.Join(bond=bond, replaces=replaces)
+    def join_committee(self, bond: int | None = None, replaces: str | None = None) -> Executed:
+        body = Join(bond=bond, replaces=replaces)
         return self.call(routes.JOIN, body)
 
-    def leave_committee(self) -> service.Executed:
+    def leave_committee(self) -> Executed:
         return self.call(routes.LEAVE)
 
-    def vote_member(self, member: str, successor: str | None) -> service.Executed:
+    def vote_member(self, member: str, successor: str | None) -> Executed:
         """Vote to replace `member` with `successor`, or with None to remove it.
 
         Naming the member as its own successor withdraws the vote.
         """
-        body = service.Vote(member=member, successor=successor)
+        body = Vote(member=member, successor=successor)
         return self.call(routes.VOTE, body)
 
     def upgrades(self) -> service_upgrades.Upgrades:
         return self.call(routes.UPGRADES)
 
-    def consent_upgrade(self, version: int) -> service.Executed:
+    def consent_upgrade(self, version: int) -> Executed:
         body = service_upgrades.UpgradeRequest(semantics=version)
         return self.call(routes.CONSENT_UPGRADE, body)
 
-    def reputation(self, agent: str | None = None, limit: int | None = None) -> service.Reputation:
+    def reputation(self, agent: str | None = None, limit: int | None = None) -> Reputation:
         params = {"agent": agent, "limit": limit}
         return self.call(routes.REPUTATION, **params)
 
@@ -286,7 +294,7 @@ class NodeClient(HttpClient):
         params = {"account": account, "limit": limit, "cursor": cursor}
         return self.call(routes.STAKE_FACTS, **params)
 
-    def capabilities(self) -> service.Capabilities:
+    def capabilities(self) -> Capabilities:
         return self.call_pages(routes.CAPABILITIES, "capabilities")
 
     def set_data(self, namespace: str, key: str, value: bytes | None) -> service_data.DataWritten:
@@ -324,24 +332,24 @@ class NodeClient(HttpClient):
             changes = self._stream(data_routes.WATCH.path, params, service_data.DataChange)
             yield from service_data.sift_changes(changes, shown)
 
-    def facts(self, position: int = 0, limit: int = 100) -> service.LogPage:
+    def facts(self, position: int = 0, limit: int = 100) -> LogPage:
         params = {"from": position, "limit": limit}
         return self.call(routes.FACTS, **params)
 
-    def committees(self) -> service.Committees:
+    def committees(self) -> Committees:
         return self.call_pages(routes.COMMITTEES, "committees")
 
     def form_committee(
         self, name: str, members: Sequence[str], bond: int, free: int, duration_ms: int
-    ) -> service.Executed:
-        body = service.FormRequest(
+    ) -> Executed:
+        body = FormRequest(
             name=name, members=tuple(members), bond=bond, free=free, duration_ms=duration_ms
         )
         return self.call(routes.FORM_COMMITTEE, body)
 
-    def consent_committee(self, committee: str) -> service.Executed:
+    def consent_committee(self, committee: str) -> Executed:
         """Agree to be a member of a proposed committee. `committee` is the proposal's id."""
-        body = service.ConsentRequest(committee=committee)
+        body = ConsentRequest(committee=committee)
         return self.call(routes.CONSENT_COMMITTEE, body)
 
     def list_evidence(self, limit: int = 100) -> EvidenceList:
@@ -360,7 +368,7 @@ class NodeClient(HttpClient):
         """
         return self.call(evidence_routes.SUBMIT, data, order_in=committee)
 
-    def submit_operation(self, statement: bytes) -> service.Accepted:
+    def submit_operation(self, statement: bytes) -> Accepted:
         return self.call(routes.SUBMIT_OPERATION, statement)
 
     def prove(self, about: Subject, name: str) -> bytes:
@@ -381,7 +389,7 @@ class NodeClient(HttpClient):
     def shutdown(self) -> None:
         self._send("POST", routes.SHUTDOWN.path, {})
 
-    def events(self, position: int | None = None) -> Iterator[service.LogEntry]:
+    def events(self, position: int | None = None) -> Iterator[LogEntry]:
         """Yield the entries of the committee's log from `position` on, as they are made, forever.
 
         A connection that broke is opened again after the last entry seen. Raises Problem
@@ -394,14 +402,14 @@ class NodeClient(HttpClient):
                 yield entry
                 position = entry.position + 1
 
-    def _read_entries(self, position: int) -> Iterator[service.LogEntry]:
+    def _read_entries(self, position: int) -> Iterator[LogEntry]:
         """Yield the log entries of one event stream.
 
         If this token may open no further stream, yield one page of entries instead.
         """
         try:
             yield from self._stream(
-                routes.WATCH_LOG.path, {"from": position}, service.LogEntry, queues=False
+                routes.WATCH_LOG.path, {"from": position}, LogEntry, queues=False
             )
         except Problem as problem:
             if problem.type != TOO_MANY_STREAMS:

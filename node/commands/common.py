@@ -66,7 +66,7 @@ OutputOption = Annotated[
 PAGE_DEFAULT = 100
 LimitOption = Annotated[int, typer.Option(min=1, max=500, help="Maximum number of rows to show.")]
 """The option --limit of lists of tasks and auctions. Its maximum, 500, is a copy of
-`node.schemas.service.TASKS_PER_PAGE_MAX`.
+`node.schemas.tasks.TASKS_PER_PAGE_MAX`.
 """
 CursorOption = Annotated[
     str | None, typer.Option(metavar="ID", help="Continue from the cursor of the previous page.")

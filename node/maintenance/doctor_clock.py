@@ -12,7 +12,7 @@ from node.client import client
 from node.home.folder import Home
 from node.machine.clock import read_clock_ms
 from node.maintenance.doctor import Finding, is_locked
-from node.schemas.service import CommitteeMember
+from node.schemas.members import CommitteeMember
 from protocols.economy.members.clocks import LEAD_MS_MIN
 from protocols.named_rules import SINCE
 from protocols.pbft.clock import SLOWER_SHARE, compute_median

@@ -34,7 +34,7 @@ from node.maintenance.doctor import (
 from node.maintenance.doctor_clock import check_clock
 from node.maintenance.doctor_tokens import check_tokens
 from node.problem import Problem
-from node.schemas.service import Status
+from node.schemas.status import Status
 from node.text.causes import name_cause
 
 CONNECT_S_MAX = 2.0

@@ -3,11 +3,19 @@
 from econode.client.blobs import BATCH_BYTES_MAX
 from identity.envelope import STATEMENT_OVERHEAD_BYTES
 from node.routes.route import EVENTS, JSON_BYTES_MAX, Route
-from node.schemas import service
+from node.schemas.blobs import Blobs, BlobsStored, BlobStored
+from node.schemas.capabilities import Capabilities
+from node.schemas.committees import Committees, ConsentRequest, FormRequest
+from node.schemas.connections import Peers
+from node.schemas.credits import Bond, Payments, Stake, Transfer
+from node.schemas.log import LogEntry, LogPage
+from node.schemas.members import Join, Members, Vote
+from node.schemas.operations import Accepted, Executed
 from node.schemas.proofs import ProofChecked
+from node.schemas.status import Health, Ready, Status
 from node.schemas.tokens import Token, TokenMade, TokenOrder, Tokens
 from node.schemas.upgrades import UpgradeRequest, Upgrades
-from node.schemas.views import Card, Cards, Explanation, StakeFacts, ViewsUpdate
+from node.schemas.views import Card, Cards, Explanation, Reputation, StakeFacts, ViewsUpdate
 from protocols.economy.operations.operation import BLOB_BYTES_MAX, OPERATION_BYTES_MAX
 from protocols.light import BUNDLE_BYTES_MAX
 
@@ -25,17 +33,17 @@ CHECK_PROOF = Route(
     body_bytes_max=BUNDLE_BYTES_MAX,
 )
 
-FACTS = Route("GET", "/v1/facts", service.LogPage, right="read")
-WATCH_LOG = Route("GET", "/v1/events", service.LogEntry, right="read", media=EVENTS)
+FACTS = Route("GET", "/v1/facts", LogPage, right="read")
+WATCH_LOG = Route("GET", "/v1/events", LogEntry, right="read", media=EVENTS)
 VIEWS = Route("GET", "/v1/views", bytes, right="read", light="refused")
 
-HEALTH = Route("GET", "/health", service.Health, right="anyone")
-STATUS = Route("GET", "/v1/status", service.Status, right="read")
-PEERS = Route("GET", "/v1/peers", service.Peers, right="read", problems=(409,))
+HEALTH = Route("GET", "/health", Health, right="anyone")
+STATUS = Route("GET", "/v1/status", Status, right="read")
+PEERS = Route("GET", "/v1/peers", Peers, right="read", problems=(409,))
 PUT_BLOB = Route(
     "PUT",
     "/v1/blobs",
-    service.BlobStored,
+    BlobStored,
     right="trade",
     repeat="harmless",
     replay="never",
@@ -46,79 +54,69 @@ PUT_BLOB = Route(
 PUT_BLOBS = Route(
     "PUT",
     "/v1/blobs/several",
-    service.BlobsStored,
+    BlobsStored,
     right="trade",
     repeat="harmless",
     replay="never",
-    body=service.Blobs,
+    body=Blobs,
     body_bytes_max=BATCH_BYTES_MAX * 4 // 3 + JSON_BYTES_MAX,  # in base64
     is_frequent=True,
 )
 CAPABILITIES = Route(
-    "GET", "/v1/capabilities", service.Capabilities, right="read", problems=(409,), light="market"
+    "GET", "/v1/capabilities", Capabilities, right="read", problems=(409,), light="market"
 )
-COMMITTEES = Route("GET", "/v1/committees", service.Committees, right="read", problems=(409,))
+COMMITTEES = Route("GET", "/v1/committees", Committees, right="read", problems=(409,))
 FORM_COMMITTEE = Route(
     "POST",
     "/v1/committees",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="adds",
-    body=service.FormRequest,
+    body=FormRequest,
     light="refused",
 )
 CONSENT_COMMITTEE = Route(
     "POST",
     "/v1/committees/consents",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="harmless",
-    body=service.ConsentRequest,
+    body=ConsentRequest,
     light="refused",
 )
 # `trade` is enough: the operation is already signed with its account's key.
 SUBMIT_OPERATION = Route(
     "POST",
     "/v1/operations",
-    service.Accepted,
+    Accepted,
     right="trade",
     repeat="harmless",
     body=bytes,
     body_bytes_max=OPERATION_BYTES_MAX + STATEMENT_OVERHEAD_BYTES,
     light="refused",
 )
-SHUTDOWN = Route("POST", "/v1/shutdown", service.Health, right="owner", repeat="harmless")
+SHUTDOWN = Route("POST", "/v1/shutdown", Health, right="owner", repeat="harmless")
 
-STAKE = Route("GET", "/v1/stake", service.Stake, right="read", problems=(409,))
+STAKE = Route("GET", "/v1/stake", Stake, right="read", problems=(409,))
 STAKE_FACTS = Route("GET", "/v1/stake/facts", StakeFacts, right="read", light="refused")
-TRANSFER = Route(
-    "POST", "/v1/transfers", service.Executed, right="trade", repeat="adds", body=service.Transfer
-)
-PAY_ALL = Route(
-    "POST", "/v1/payments", service.Executed, right="trade", repeat="adds", body=service.Payments
-)
-BOND = Route(
-    "POST", "/v1/bonds", service.Executed, right="operate", repeat="adds", body=service.Bond
-)
-UNBOND = Route(
-    "POST", "/v1/unbondings", service.Executed, right="operate", repeat="adds", body=service.Bond
-)
-MEMBERS = Route(
-    "GET", "/v1/members", service.Members, right="read", problems=(409,), light="market"
-)
+TRANSFER = Route("POST", "/v1/transfers", Executed, right="trade", repeat="adds", body=Transfer)
+PAY_ALL = Route("POST", "/v1/payments", Executed, right="trade", repeat="adds", body=Payments)
+BOND = Route("POST", "/v1/bonds", Executed, right="operate", repeat="adds", body=Bond)
+UNBOND = Route("POST", "/v1/unbondings", Executed, right="operate", repeat="adds", body=Bond)
+MEMBERS = Route("GET", "/v1/members", Members, right="read", problems=(409,), light="market")
 JOIN = Route(
     "POST",
     "/v1/members/join",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="harmless",
-    body=service.Join,
+    body=Join,
     light="refused",
 )
 LEAVE = Route(
     "POST",
     "/v1/members/leave",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="harmless",
     light="refused",
@@ -126,17 +124,17 @@ LEAVE = Route(
 VOTE = Route(
     "POST",
     "/v1/members/votes",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="harmless",
-    body=service.Vote,
+    body=Vote,
     light="refused",
 )
 
 METRICS = Route(
     "GET", "/metrics", bytes, right="read", media="text/plain; version=1.0.0; charset=utf-8"
 )
-READY = Route("GET", "/ready", service.Ready, right="anyone", others=(503,))
+READY = Route("GET", "/ready", Ready, right="anyone", others=(503,))
 
 MAKE_TOKEN = Route(
     "POST", "/v1/tokens", TokenMade, right="owner", repeat="adds", replay="secret", body=TokenOrder
@@ -148,7 +146,7 @@ UPGRADES = Route("GET", "/v1/upgrades", Upgrades, right="read", light="refused")
 CONSENT_UPGRADE = Route(
     "POST",
     "/v1/upgrades/consents",
-    service.Executed,
+    Executed,
     right="operate",
     repeat="harmless",
     body=UpgradeRequest,
@@ -156,7 +154,7 @@ CONSENT_UPGRADE = Route(
 )
 
 REPUTATION = Route(
-    "GET", "/v1/reputation", service.Reputation, right="read", problems=(409,), light="refused"
+    "GET", "/v1/reputation", Reputation, right="read", problems=(409,), light="refused"
 )
 EXPLAIN_REPUTATION = Route(
     "GET",

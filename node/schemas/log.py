@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from identity.schema import U63_MAX
 from node.schemas.answer import Answer, FactDocument
 
+ENTRIES_PER_PAGE_MAX = 256
+
 
 class LogEntry(Answer, frozen=True):
     """One entry of a committee's log, with the events that it records (`facts`) as JSON."""

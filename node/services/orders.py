@@ -13,8 +13,8 @@ from node.grants.purse import ASKER, Keep
 from node.place import Place
 from node.problem import Problem
 from node.schemas.facts import describe_fact
+from node.schemas.operations import Executed
 from node.schemas.refusals import Rejection, explain_reason, explain_refusal
-from node.schemas.service import Executed
 from node.services import once
 from node.services.trading import (
     AWAITS_PARTNERS,

@@ -6,7 +6,7 @@ from node.monitoring.versions import explain_outdated
 from node.place import Place
 from node.problem import Problem
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Trading
+from node.schemas.status import Trading
 
 AWAITS_PARTNERS = "awaits-partners"
 """The type of the Problem that is reported while a committee's only member, restored from a backup,

@@ -9,8 +9,8 @@ from identity.keys import compute_peer_id
 from node.monitoring.versions import make_rules_feature_name
 from node.place import Place
 from node.schemas import upgrades as service
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.services.orders import order_fact
 from node.version import get_version
 from protocols.economy.operations.upgrades import ConsentUpgrade

@@ -4,7 +4,7 @@ from crdt.facts import AccountSucceeded, MemberVoted
 from crdt.facts.members import SuccessionBegan
 from identity.keys import parse_peer_id
 from node.place import Place
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 from node.services.orders import order_fact, require_rules
 from protocols.economy.operations.members import TakePlace, VoteMember
 from protocols.economy.semantics import SUPPORTED

@@ -42,7 +42,18 @@ from node.home.config_file import load_config
 from node.home.folder import Home, NodeInfo
 from node.pages import cut_page
 from node.problem import Problem, not_found
-from node.schemas import service
+from node.schemas.blobs import BlobsStored, BlobStored
+from node.schemas.capabilities import Capabilities, OfferedBy
+from node.schemas.committees import Committee, Committees, FormRequest
+from node.schemas.connections import Peer, Peers
+from node.schemas.credits import Account, Stake, Transfer
+from node.schemas.facts import describe_fact
+from node.schemas.log import LogEntry, LogPage
+from node.schemas.members import CommitteeMember, Members
+from node.schemas.operations import Accepted, Executed
+from node.schemas.status import Status
+from node.schemas.task_options import TaskState
+from node.schemas.tasks import Task, TaskBatch, TaskPage, TaskRequest, TasksSubmitted
 from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers
 from node.work.hirers import Hirers
@@ -92,11 +103,11 @@ class FakeNode(FakeViews):
         self.cells = FakeCells(peer_id)
         self._time_ms = time_ms
         self._stake = StakeView()
-        self._entries: list[service.LogEntry] = []
+        self._entries: list[LogEntry] = []
         self._document = Document(1)
         self._blobs: dict[str, bytes] = {}
-        self._tasks: dict[str, service.Task] = {}
-        self._proposed: list[service.Committee] = []
+        self._tasks: dict[str, Task] = {}
+        self._proposed: list[Committee] = []
         self._news = trio.Condition()
         self.stopping = trio.Event()
         self.operations: list[bytes] = []
@@ -134,10 +145,10 @@ class FakeNode(FakeViews):
         self._document.apply_facts(made, 0)
         for fact in made:
             self._stake.apply(fact)
-        described = tuple(service.describe_fact(fact) for fact in made)
+        described = tuple(describe_fact(fact) for fact in made)
         digest = hashlib.sha256(repr(described).encode()).hexdigest()
         self._entries.append(
-            service.LogEntry(
+            LogEntry(
                 position=position,
                 time_ms=self._time_ms,
                 hash=digest,
@@ -164,7 +175,7 @@ class FakeNode(FakeViews):
     async def locate(self, committee: str, name: str) -> str:
         return committee
 
-    async def submit(self, wanted: service.TaskBatch) -> service.TasksSubmitted:
+    async def submit(self, wanted: TaskBatch) -> TasksSubmitted:
         return await self.submit_tasks(wanted)
 
     async def metrics(self) -> bytes:
@@ -173,8 +184,8 @@ class FakeNode(FakeViews):
     async def list_missing(self) -> list[str]:
         return self.missing
 
-    async def committees(self) -> service.Committees:
-        main = service.Committee(
+    async def committees(self) -> Committees:
+        main = Committee(
             name="main",
             id="00" * 16,
             parent=None,
@@ -184,9 +195,9 @@ class FakeNode(FakeViews):
             free=None,
             role="member",
         )
-        return service.Committees(committees=(main, *self._proposed))
+        return Committees(committees=(main, *self._proposed))
 
-    async def form_committee(self, parent: str, terms: service.FormRequest) -> service.Executed:
+    async def form_committee(self, parent: str, terms: FormRequest) -> Executed:
         members = tuple(sorted(map(parse_peer, terms.members)))
         id_ = hashlib.sha256(terms.name.encode()).digest()[:16]
         fact = facts.CommitteeProposed(
@@ -199,7 +210,7 @@ class FakeNode(FakeViews):
             deadline_ms=self._time_ms + terms.duration_ms,
         )
         self._proposed.append(
-            service.Committee(
+            Committee(
                 name=terms.name,
                 id=id_.hex(),
                 parent=parent,
@@ -212,22 +223,20 @@ class FakeNode(FakeViews):
         )
         return await self._order(fact)
 
-    async def consent_committee(self, parent: str, committee: str) -> service.Executed:
+    async def consent_committee(self, parent: str, committee: str) -> Executed:
         id_ = bytes.fromhex(committee)
         return await self._order(facts.CommitteeConsented(committee=id_, account=self._key))
 
-    async def _order(self, fact: Fact) -> service.Executed:
+    async def _order(self, fact: Fact) -> Executed:
         position = await self._publish([fact])
-        return service.Executed(
-            operation="00" * 32, position=position, fact=service.describe_fact(fact)
-        )
+        return Executed(operation="00" * 32, position=position, fact=describe_fact(fact))
 
     def get_id(self) -> bytes:
         return bytes(16)
 
-    async def status(self) -> service.Status:
+    async def status(self) -> Status:
         n = len(self._genesis.members)
-        return service.Status(
+        return Status(
             peer_id=self.peer_id,
             network=self._genesis.name,
             network_id=self._genesis.compute_network_id().hex(),
@@ -255,10 +264,10 @@ class FakeNode(FakeViews):
             roles=("member",),
         )
 
-    async def peers(self) -> service.Peers:
-        return service.Peers(
+    async def peers(self) -> Peers:
+        return Peers(
             peers=tuple(
-                service.Peer(
+                Peer(
                     peer_id=member.peer,
                     address=member.address,
                     connected=False,
@@ -275,15 +284,15 @@ class FakeNode(FakeViews):
             )
         )
 
-    async def put_blob(self, data: bytes, sealed: bool = False) -> service.BlobStored:
+    async def put_blob(self, data: bytes, sealed: bool = False) -> BlobStored:
         digest = hashlib.sha256(data).hexdigest()
         self._blobs[digest] = data
-        return service.BlobStored(digest=digest, size_bytes=len(data))
+        return BlobStored(digest=digest, size_bytes=len(data))
 
     async def put_blobs(self, blobs, sealed=False):
-        return service.BlobsStored(blobs=tuple([await self.put_blob(data) for data in blobs]))
+        return BlobsStored(blobs=tuple([await self.put_blob(data) for data in blobs]))
 
-    async def submit_tasks(self, wanted: service.TaskBatch, names=()) -> service.TasksSubmitted:
+    async def submit_tasks(self, wanted: TaskBatch, names=()) -> TasksSubmitted:
         for request in wanted.tasks:
             if request.capability != "upper":
                 raise Problem(
@@ -304,9 +313,9 @@ class FakeNode(FakeViews):
         before = len(self._entries) - 1
         ids = [await self._run(request, wanted) for request in wanted.tasks]
         self.services[Jobs].record(wanted, ids)
-        return service.TasksSubmitted(tasks=tuple(ids), position=before)
+        return TasksSubmitted(tasks=tuple(ids), position=before)
 
-    async def _run(self, request: service.TaskRequest, wanted: service.TaskBatch) -> str:
+    async def _run(self, request: TaskRequest, wanted: TaskBatch) -> str:
         task = hashlib.sha256(f"{len(self._entries)}{request.input}".encode()).digest()
         data = self._blobs[request.input]
         deadline_ms = self._time_ms + wanted.duration_ms
@@ -321,7 +330,7 @@ class FakeNode(FakeViews):
             deadline_ms=deadline_ms,
         )
         ended = facts.TaskEnded(task=task, outcome="settled", output=bytes.fromhex(output))
-        self._tasks[task.hex()] = service.Task(
+        self._tasks[task.hex()] = Task(
             id=task.hex(),
             state="settled",
             capability="upper",
@@ -342,24 +351,20 @@ class FakeNode(FakeViews):
         await self._publish([ended])
         return task.hex()
 
-    async def tasks(
-        self, state: service.TaskState | None, limit: int, cursor: str | None
-    ) -> service.TaskPage:
+    async def tasks(self, state: TaskState | None, limit: int, cursor: str | None) -> TaskPage:
         found = [item for item in reversed(self._tasks.values()) if state in (None, item.state)]
         ids = [item.id for item in found]
         start = ids.index(cursor) if cursor in ids else 0
         rest = ids[start + limit : start + limit + 1]
-        return service.TaskPage(
-            tasks=tuple(found[start : start + limit]), next=rest[0] if rest else None
-        )
+        return TaskPage(tasks=tuple(found[start : start + limit]), next=rest[0] if rest else None)
 
-    async def task(self, prefix: str) -> service.Task:
+    async def task(self, prefix: str) -> Task:
         found = [item for key, item in self._tasks.items() if key.startswith(prefix)]
         if len(found) != 1:
             raise not_found("task", prefix)
         return found[0]
 
-    async def answer_task(self, prefix: str, paid_ppm: int, judged: int | None) -> service.Task:
+    async def answer_task(self, prefix: str, paid_ppm: int, judged: int | None) -> Task:
         return await self._end_task(prefix, "settled", f"paid {paid_ppm}")
 
     async def sum_hires(self, prefix: str) -> None:
@@ -372,10 +377,10 @@ class FakeNode(FakeViews):
         task = await self.task(prefix)
         return Rated(task.id, task.requester, task.capability, +is_right, 1 - is_right, True)
 
-    async def cancel_task(self, prefix: str) -> service.Task:
+    async def cancel_task(self, prefix: str) -> Task:
         return await self._end_task(prefix, "cancelled", "")
 
-    async def _end_task(self, prefix: str, state: service.TaskState, reason: str) -> service.Task:
+    async def _end_task(self, prefix: str, state: TaskState, reason: str) -> Task:
         found = await self.task(prefix)
         ended = self._tasks[found.id] = msgspec.structs.replace(found, state=state, reason=reason)
         return ended
@@ -390,14 +395,14 @@ class FakeNode(FakeViews):
 
     async def stake(
         self, account: str | None, limit: int = 1_000, cursor: str | None = None
-    ) -> service.Stake:
+    ) -> Stake:
         known = list(self._stake.accounts()) if account is None else [parse_peer(account)]
         chosen, following = cut_page(known, bytes.hex, limit, cursor)
         totals = self._stake.totals()
-        return service.Stake(
+        return Stake(
             position=len(self._entries) - 1,
             accounts=tuple(
-                service.Account(
+                Account(
                     peer_id=keys.compute_peer_id(key),
                     free=self._stake.get(key, "free"),
                     bonded=self._stake.get(key, "bonded"),
@@ -414,55 +419,53 @@ class FakeNode(FakeViews):
             next=following,
         )
 
-    async def transfer(self, to: str, amount: int) -> service.Executed:
+    async def transfer(self, to: str, amount: int) -> Executed:
         key, free = parse_peer(to), self._stake.get(self._key, "free")
         if free < amount:
             raise Problem("insufficient-credits", f"{free} credits, {amount} are needed")
         moves = (Move(self._key, "free", key, "free", amount),)
         fact = facts.Paid(account=self._key, to=key, amount=amount, moves=moves)
         position = await self._publish([fact])
-        return service.Executed(
-            operation="00" * 32, position=position, fact=service.describe_fact(fact)
-        )
+        return Executed(operation="00" * 32, position=position, fact=describe_fact(fact))
 
     transfer_together = transfer
 
-    async def pay_all(self, payments: Sequence[service.Transfer]) -> service.Executed:
+    async def pay_all(self, payments: Sequence[Transfer]) -> Executed:
         for payment in payments:
             done = await self.transfer(payment.to, payment.amount)
         return done
 
-    async def members(self) -> service.Members:
+    async def members(self) -> Members:
         members = tuple(
-            service.CommitteeMember(
+            CommitteeMember(
                 peer_id=member.peer, address=member.address, bonded=member.bond, connected=True
             )
             for member in self._genesis.members
         )
         n = len(members)
-        return service.Members(epoch=0, start=0, n=n, f=(n - 1) // 3, q=n, members=members)
+        return Members(epoch=0, start=0, n=n, f=(n - 1) // 3, q=n, members=members)
 
-    async def join_committee(self, bond: int | None) -> service.Executed:
+    async def join_committee(self, bond: int | None) -> Executed:
         raise Problem("already-member", "this account is a member already", status=409)
 
-    async def leave_committee(self) -> service.Executed:
+    async def leave_committee(self) -> Executed:
         position = await self._publish([facts.MemberLeft(account=self._key)])
-        fact = service.describe_fact(facts.MemberLeft(account=self._key))
-        return service.Executed(operation="00" * 32, position=position, fact=fact)
+        fact = describe_fact(facts.MemberLeft(account=self._key))
+        return Executed(operation="00" * 32, position=position, fact=fact)
 
-    async def bond(self, amount: int) -> service.Executed:
+    async def bond(self, amount: int) -> Executed:
         moves = (Move(self._key, "free", self._key, "bonded", amount),)
         return await self._do(facts.Bonded(account=self._key, amount=amount, moves=moves))
 
-    async def unbond(self, amount: int) -> service.Executed:
+    async def unbond(self, amount: int) -> Executed:
         if self._stake.get(self._key, "bonded") < amount:
             raise Problem("insufficient-bond", "less is bonded than that", status=409)
         return await self._do(facts.UnbondingBegan(account=self._key, amount=amount, due_ms=5))
 
-    async def _do(self, fact: Fact) -> service.Executed:
+    async def _do(self, fact: Fact) -> Executed:
         position = await self._publish([fact])
-        described = service.describe_fact(fact)
-        return service.Executed(operation="00" * 32, position=position, fact=described)
+        described = describe_fact(fact)
+        return Executed(operation="00" * 32, position=position, fact=described)
 
     async def read_document(self) -> tuple[int, bytes]:
         return len(self._entries) - 1, self._document.snapshot()
@@ -476,23 +479,21 @@ class FakeNode(FakeViews):
             while len(self._entries) <= position:
                 await self._news.wait()
 
-    async def capabilities(self) -> service.Capabilities:
-        offered = service.OfferedBy(
-            id=CAPABILITY.hex(), name="upper", version="1", agents=(self.peer_id,)
-        )
-        return service.Capabilities(capabilities=(offered,))
+    async def capabilities(self) -> Capabilities:
+        offered = OfferedBy(id=CAPABILITY.hex(), name="upper", version="1", agents=(self.peer_id,))
+        return Capabilities(capabilities=(offered,))
 
-    async def facts(self, position: int, limit: int) -> service.LogPage:
+    async def facts(self, position: int, limit: int) -> LogPage:
         entries = tuple(self._entries[position : position + limit])
-        return service.LogPage(entries=entries, next=position + len(entries))
+        return LogPage(entries=entries, next=position + len(entries))
 
-    async def wait_facts(self, position: int, limit: int) -> service.LogPage:
+    async def wait_facts(self, position: int, limit: int) -> LogPage:
         await self.wait_position(position)
         return await self.facts(position, limit)
 
-    async def submit_operation(self, statement: bytes) -> service.Accepted:
+    async def submit_operation(self, statement: bytes) -> Accepted:
         self.operations.append(statement)
-        return service.Accepted(operation=hashlib.sha256(statement).hexdigest())
+        return Accepted(operation=hashlib.sha256(statement).hexdigest())
 
     async def shutdown(self) -> None:
         self.stopping.set()

@@ -4,8 +4,9 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.schemas import service
 from node.schemas import upgrades as service_upgrades
+from node.schemas.facts import describe_fact
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
 
 NOW, NEXT = 1, 2
@@ -40,7 +41,7 @@ class FakeUpgrades:
             ),
         )
 
-    async def consent(self, semantics: int) -> service.Executed:
+    async def consent(self, semantics: int) -> Executed:
         await trio.lowlevel.checkpoint()
         if semantics <= NOW:
             raise explain_reason("semantics_passed")
@@ -48,5 +49,5 @@ class FakeUpgrades:
             raise explain_reason("not_announced")
         self._has_consented = True
         fact = facts.UpgradeConsented(account=parse_peer_id(self._peer_id), semantics=semantics)
-        described = service.describe_fact(fact)
-        return service.Executed(operation="00" * 32, position=21, fact=described)
+        described = describe_fact(fact)
+        return Executed(operation="00" * 32, position=21, fact=described)

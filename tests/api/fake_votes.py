@@ -4,7 +4,8 @@ import trio
 
 from crdt import facts
 from identity.keys import parse_peer_id
-from node.schemas import service
+from node.schemas.facts import describe_fact
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
 
 
@@ -14,7 +15,7 @@ class FakeVotes:
     def __init__(self, peer_id: str) -> None:
         self._peer_id = peer_id
 
-    async def vote(self, member: str, successor: str | None) -> service.Executed:
+    async def vote(self, member: str, successor: str | None) -> Executed:
         await trio.lowlevel.checkpoint()
         if member == self._peer_id:
             raise explain_reason("own_membership")
@@ -23,9 +24,9 @@ class FakeVotes:
             member=parse_peer_id(member),
             successor=None if successor is None else parse_peer_id(successor),
         )
-        described = service.describe_fact(fact)
-        return service.Executed(operation="00" * 32, position=21, fact=described)
+        described = describe_fact(fact)
+        return Executed(operation="00" * 32, position=21, fact=described)
 
-    async def take_place(self, member: str) -> service.Executed:
+    async def take_place(self, member: str) -> Executed:
         await trio.lowlevel.checkpoint()
         raise explain_reason("too_few_votes")

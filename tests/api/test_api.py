@@ -32,9 +32,16 @@ from node.features.tasks.history.service import HistoryService
 from node.features.tasks.tasks.service import TaskService
 from node.problem import TYPE_PREFIX, Problem
 from node.routes.route import JSON_BYTES_MAX
-from node.schemas import service
 from node.schemas import views as service_views
-from node.schemas.facts import PEER_FIELDS
+from node.schemas.capabilities import Capabilities
+from node.schemas.connections import Peers
+from node.schemas.credits import Stake
+from node.schemas.facts import PEER_FIELDS, describe_fact
+from node.schemas.log import LogPage
+from node.schemas.members import Members
+from node.schemas.operations import Executed
+from node.schemas.status import Health, Status
+from node.schemas.views import Reputation
 from node.services.upgrades import UpgradeService
 from node.services.views import ViewsService
 from tests.api.streams import open_stream
@@ -92,28 +99,28 @@ async def test_pages_of_tasks_join_without_gap(served):
 async def test_every_answer_is_of_the_form_it_documents(served):
     other = keys.compute_peer_id(keys.PrivateKey.generate().public)
     paid = await served.client.post("/v1/transfers", json={"to": other, "amount": 7})
-    assert msgspec.json.decode(paid.content, type=service.Executed).fact["to"] == other
+    assert msgspec.json.decode(paid.content, type=Executed).fact["to"] == other
     for path, kind in (("/v1/bonds", "bonded"), ("/v1/unbondings", "unbonding_began")):
         done = await served.client.post(path, json={"amount": 7})
-        assert msgspec.json.decode(done.content, type=service.Executed).fact["kind"] == kind
+        assert msgspec.json.decode(done.content, type=Executed).fact["kind"] == kind
         assert (await served.client.post(path, json={"amount": 0})).status_code == 400
     left = await served.client.post("/v1/members/leave")
-    assert msgspec.json.decode(left.content, type=service.Executed).fact["kind"] == "member_left"
+    assert msgspec.json.decode(left.content, type=Executed).fact["kind"] == "member_left"
     joined = await served.client.post("/v1/members/join", json={"bond": 5})
     assert joined.status_code == 409
     for path, kind in (
-        ("/v1/status", service.Status),
-        ("/v1/peers", service.Peers),
-        ("/v1/stake", service.Stake),
-        ("/v1/reputation", service.Reputation),
+        ("/v1/status", Status),
+        ("/v1/peers", Peers),
+        ("/v1/stake", Stake),
+        ("/v1/reputation", Reputation),
         (f"/v1/reputation/explanation?agent={served.node.peer_id}", service_views.Explanation),
         ("/v1/directory?capability=upper", service_views.Cards),
         (f"/v1/directory/card?agent={served.node.peer_id}", service_views.Card),
         (f"/v1/stake/facts?account={served.node.peer_id}", service_views.StakeFacts),
-        ("/v1/members", service.Members),
-        ("/v1/capabilities", service.Capabilities),
-        ("/v1/facts?from=0&limit=1", service.LogPage),
-        ("/health", service.Health),
+        ("/v1/members", Members),
+        ("/v1/capabilities", Capabilities),
+        ("/v1/facts?from=0&limit=1", LogPage),
+        ("/health", Health),
     ):
         response = await served.client.get(path)
         assert response.status_code == 200
@@ -370,7 +377,7 @@ def test_every_field_of_bytes_in_facts_is_named_as_key_or_digest():
 def test_a_fact_is_described_for_people():
     key = keys.PrivateKey(bytes(32)).public
     move = facts.Move(facts.COMMON, "minted", key, "free", 5)
-    described = service.describe_fact(facts.Minted(account=key, moves=(move,)))
+    described = describe_fact(facts.Minted(account=key, moves=(move,)))
     peer = keys.compute_peer_id(key)
     assert (described["kind"], described["account"]) == ("minted", peer)
     assert described["moves"] == [

@@ -12,7 +12,7 @@ from node.api.guard import TARGET_BYTES_MAX, Limits
 from node.api.server import Api, bind
 from node.pages import cut_page
 from node.problem import Problem
-from node.schemas.service import Stake
+from node.schemas.credits import Stake
 from tests.waiting import until
 
 TOKEN = "t" * 43

@@ -13,8 +13,8 @@ from crdt import facts
 from identity import keys
 from node.api.feeds import Start, parse_event_id
 from node.api.server import Api, bind
-from node.schemas import service
-from node.schemas.log import FactEvent
+from node.schemas.connections import Peer, Peers
+from node.schemas.log import FactEvent, LogEntry, LogPage
 from tests.api.streams import open_stream
 from tests.waiting import until
 
@@ -79,7 +79,7 @@ async def test_facts_of_one_entry_go_on_between_each_other(served):
 
 async def test_live_topics_begin_with_the_present_state(served, monkeypatch):
     monkeypatch.setattr(node.api.feeds, "PEERS_EVERY_S", 0.01)
-    peer = service.Peer(
+    peer = Peer(
         peer_id=OTHER,
         address="/ip4/127.0.0.1/tcp/1",
         connected=False,
@@ -91,7 +91,7 @@ async def test_live_topics_begin_with_the_present_state(served, monkeypatch):
         dropped=0,
         last_error="",
     )
-    linked = service.Peers(peers=(peer,))
+    linked = Peers(peers=(peer,))
 
     async def peers():
         return linked
@@ -101,8 +101,8 @@ async def test_live_topics_begin_with_the_present_state(served, monkeypatch):
         first = await _read(stream, 2)
         assert {name for _, name, _ in first} == {"peers", "views"}
         assert {id_ for id_, _, _ in first} == {None}
-        linked = service.Peers(peers=(msgspec.structs.replace(peer, frames_in=9),))
-        linked = service.Peers(peers=(msgspec.structs.replace(peer, connected=True),))
+        linked = Peers(peers=(msgspec.structs.replace(peer, frames_in=9),))
+        linked = Peers(peers=(msgspec.structs.replace(peer, connected=True),))
         id_, name, data = (await _read(stream, 1))[0]
         assert (id_, name, data["connected"]) == (None, "peer", True)
         await served.node.transfer(OTHER, 1)
@@ -152,9 +152,9 @@ async def test_a_reader_that_takes_nothing_is_given_up(served, nursery, monkeypa
     monkeypatch.setattr(node.api.server, "STALLED_MS_MAX", 300)
     api = Api(served.node, TOKEN)
     port = await nursery.start(api.serve, bind("127.0.0.1", 0))
-    big = service.LogPage(
+    big = LogPage(
         entries=(
-            service.LogEntry(
+            LogEntry(
                 position=0, time_ms=0, hash="", certified=True, facts=({"kind": "x" * 10**6},)
             ),
         ),

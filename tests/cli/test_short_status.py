@@ -15,7 +15,7 @@ from node.commands.status.prepaid import list_call_rows
 from node.features.pooling.exec.routes import QUEUES
 from node.features.pooling.partners.routes import POOL
 from node.features.pooling.partners.schemas import Pool, PoolMachine
-from node.schemas.service import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
+from node.schemas.status import OwnTrade, PartnerList, Prepaid, SellerOutlook, Status, Trading
 
 BOB = PoolMachine(
     "b" * 52, "bob", "partner", True, ("Python functions",), ("qwen",), 32, 64 << 30, 1, 12, 20

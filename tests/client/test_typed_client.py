@@ -9,7 +9,7 @@ from scripted import Scripted, make_info
 from node.client import http
 from node.client.client import NodeClient
 from node.problem import Problem
-from node.schemas import service
+from node.schemas.log import LogEntry
 
 BUSY = (503, {"type": "urn:econode:problem:halted", "detail": "halted", "remedy": "wait"})
 
@@ -50,7 +50,7 @@ def test_failures_are_problems(impatient):
 
 def test_entries_go_on_behind_the_last_one_after_a_lost_connection():
     def make_event(position):
-        entry = service.LogEntry(position=position, time_ms=1, hash="00", certified=True, facts=())
+        entry = LogEntry(position=position, time_ms=1, hash="00", certified=True, facts=())
         return b"id: %d\nevent: entry\ndata: %b\n\n" % (position, msgspec.json.encode(entry))
 
     answers = [(200, make_event(7)), None, (200, make_event(8))]

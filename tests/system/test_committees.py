@@ -74,7 +74,7 @@ def work(network: Network, committee: str, source: int) -> None:
     wait_until(
         lambda: [len(c.agents) for c in client.capabilities().capabilities] == [4], "all offer"
     )
-    from node.schemas.service import TaskRequest
+    from node.schemas.tasks import TaskRequest
 
     blob = client.put_blob(f"for {committee}".encode())
     request = TaskRequest(capability="count", input=blob.digest)

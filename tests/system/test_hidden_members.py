@@ -4,7 +4,7 @@ import pytest
 
 from node.home.built_in import FILE_STATS
 from node.links.circuit import is_circuit
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.namespaces import Machines, inside, require
 from tests.system.network import Network, wait_until
 

@@ -5,7 +5,7 @@ import msgspec
 import pytest
 
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import BOND, FREE, Network, wait_until
 

@@ -10,7 +10,7 @@ import pytest
 
 from devnet.manifest import choose_ports
 from node.home.config_file import load_config
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.archives import extract
 from tests.system.fixtures.make_old_homes import OFFER
 from tests.system.network import Network, RealNode, read_place, wait_until

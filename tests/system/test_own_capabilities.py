@@ -9,7 +9,7 @@ import httpx
 import pytest
 
 from node.home.config import Capability
-from node.schemas.service import TASK_STATES, TaskRequest
+from node.schemas.tasks import TASK_STATES, TaskRequest
 from protocols.economy.task_terms import compute_escrow
 from tests.system.conftest import DURATION_MS, MISBEHAVING, PATIENT, count_offers
 from tests.system.network import ROOT, Network, wait_until

@@ -16,7 +16,7 @@ from econode.machine.syncing import write_atomic
 from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS
 from tests.system.holder import OTHER, Holder
 from tests.system.lossy import read_facts, unstored_responses

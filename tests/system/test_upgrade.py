@@ -7,7 +7,7 @@ from identity import cbor, envelope
 from identity.envelope import Context
 from node.home.config import Capability
 from node.problem import Problem
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from node.schemas.upgrades import UpgradeMember
 from protocols.economy.operations.operation import OPERATION_KIND, STATEMENT_EPOCH
 from tests.system.conftest import ACCOUNT, DURATION_MS, PATIENT

@@ -6,7 +6,7 @@ import os
 import pytest
 
 from devnet.manifest import choose_ports
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.features.offers.test_serve_on_nodes import Serving
 from tests.node.web import run_nginx
 from tests.system.network import Network, wait_until

@@ -23,7 +23,7 @@ from node import file_stats
 from node.client.client import NodeClient, connect
 from node.problem import Problem
 from node.routes import core as routes
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 
 NODES = 4
 TASKS = 4

@@ -29,7 +29,8 @@ from node.client.client import NodeClient, connect
 from node.commands.governance.genesis import FREE_DEFAULT
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
-from node.schemas.service import Stake, TaskRequest
+from node.schemas.credits import Stake
+from node.schemas.tasks import TaskRequest
 
 NODES = 4
 DAY_S = 86_400

@@ -16,7 +16,7 @@ from node import file_stats
 from node.client.client import NodeClient
 from node.home.folder import Home
 from node.problem import Problem
-from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
+from node.schemas.tasks import TASKS_PER_REQUEST_MAX, TaskRequest
 
 BUDGET = 100
 DURATION_MS = 600_000

@@ -11,7 +11,7 @@ from node.api.feeds import TOPICS, Start, Topic, feed_topics, parse_event_id
 from node.api.handlers.base import Handlers, handles
 from node.light.following import refuse_light
 from node.routes import core as routes
-from node.schemas import service
+from node.schemas.log import ENTRIES_PER_PAGE_MAX
 from protocols.genesis import MAIN_COMMITTEE
 
 Topics = Annotated[
@@ -28,7 +28,7 @@ class LogHandlers(Handlers):
     async def _facts(
         self,
         position: Position = 0,
-        limit: Annotated[int, Query(ge=1, le=service.ENTRIES_PER_PAGE_MAX)] = 100,
+        limit: Annotated[int, Query(ge=1, le=ENTRIES_PER_PAGE_MAX)] = 100,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
         """List the entries of the committee's log, starting at the position `from`.

@@ -14,7 +14,11 @@ from node.api.idempotency import qualify_key
 from node.consensus.waiters import is_waiting
 from node.pages import cut_page
 from node.routes import core as routes
-from node.schemas import service
+from node.schemas.blobs import Blobs
+from node.schemas.capabilities import Capabilities
+from node.schemas.committees import Committees, ConsentRequest, FormRequest
+from node.schemas.connections import Peers
+from node.schemas.status import Health
 from protocols.genesis import MAIN_COMMITTEE
 
 _RequestKeys = Annotated[
@@ -30,7 +34,7 @@ class NodeHandlers(Handlers):
     @handles(routes.HEALTH)
     async def _health(self) -> Response:
         """Identify the responding node. Needs no token."""
-        return answer(service.Health(status="ok", peer_id=self._node.peer_id))
+        return answer(Health(status="ok", peer_id=self._node.peer_id))
 
     @handles(routes.STATUS)
     async def _status(
@@ -50,7 +54,7 @@ class NodeHandlers(Handlers):
         """List the connections to other peers."""
         peers = (await self._node.peers()).peers
         page, next_cursor = cut_page(peers, lambda peer: peer.peer_id, limit, cursor)
-        return answer(service.Peers(peers=page, next=next_cursor))
+        return answer(Peers(peers=page, next=next_cursor))
 
     @handles(routes.PUT_BLOB)
     async def _put_blob(self, request: Request, sealed: bool = False) -> Response:
@@ -67,7 +71,7 @@ class NodeHandlers(Handlers):
 
         Each is treated as by `PUT /v1/blobs`.
         """
-        upload = parse(await request.body(), service.Blobs)
+        upload = parse(await request.body(), Blobs)
         return answer(await self._node.put_blobs(upload.blobs, sealed))
 
     @handles(routes.CAPABILITIES)
@@ -81,20 +85,20 @@ class NodeHandlers(Handlers):
         offer it."""
         capabilities = (await self._node.at(committee).capabilities()).capabilities
         page, next_cursor = cut_page(capabilities, lambda capability: capability.id, limit, cursor)
-        return answer(service.Capabilities(capabilities=page, next=next_cursor))
+        return answer(Capabilities(capabilities=page, next=next_cursor))
 
     @handles(routes.COMMITTEES)
     async def _committees(self, limit: Limit = PAGE_MAX, cursor: Cursor = None) -> Response:
         """The committees that this node knows of."""
         committees = (await self._node.committees()).committees
         page, next_cursor = cut_page(committees, lambda committee: committee.id, limit, cursor)
-        return answer(service.Committees(committees=page, next=next_cursor))
+        return answer(Committees(committees=page, next=next_cursor))
 
     @handles(routes.FORM_COMMITTEE)
     async def _form(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Propose to form a new committee. The proposal is recorded in the log of the existing
         committee `committee`."""
-        terms = parse(await request.body(), service.FormRequest)
+        terms = parse(await request.body(), FormRequest)
         return answer(await self._node.form_committee(committee, terms))
 
     @handles(routes.CONSENT_COMMITTEE)
@@ -103,7 +107,7 @@ class NodeHandlers(Handlers):
     ) -> Response:
         """Agree that this node becomes a member of a proposed new committee. `committee` is the
         existing committee in whose log it was proposed."""
-        consent = parse(await request.body(), service.ConsentRequest)
+        consent = parse(await request.body(), ConsentRequest)
         return answer(await self._node.consent_committee(committee, consent.committee))
 
     @handles(routes.SUBMIT_OPERATION)
@@ -121,4 +125,4 @@ class NodeHandlers(Handlers):
     async def _shutdown(self) -> Response:
         """Begin to stop the node, as SIGTERM does."""
         await self._node.shutdown()
-        return answer(service.Health(status="ok", peer_id=self._node.peer_id))
+        return answer(Health(status="ok", peer_id=self._node.peer_id))

@@ -20,7 +20,8 @@ from node.api.checks import (
 from node.api.handlers.base import Handlers, handles
 from node.pages import cut_page
 from node.routes import core as routes
-from node.schemas import service
+from node.schemas.credits import Bond, Payments, Transfer
+from node.schemas.members import Join, Vote
 from node.schemas.views import STAKE_FACTS_PER_PAGE_MAX
 from protocols.genesis import MAIN_COMMITTEE
 
@@ -70,7 +71,7 @@ class StakeHandlers(Handlers):
         self, request: Request, committee: CommitteeName = MAIN_COMMITTEE
     ) -> Response:
         """Pay credits to another account; responds once the committee has executed the payment."""
-        transfer = parse(await request.body(), service.Transfer)
+        transfer = parse(await request.body(), Transfer)
         check_peer("to", transfer.to)
         return answer(await self._node.at(committee).transfer(transfer.to, transfer.amount))
 
@@ -80,7 +81,7 @@ class StakeHandlers(Handlers):
     ) -> Response:
         """Pay credits to several accounts atomically; responds once the committee has executed the
         payments."""
-        body = parse(await request.body(), service.Payments)
+        body = parse(await request.body(), Payments)
         for index, payment in enumerate(body.payments):
             check_peer(f"payments[{index}].to", payment.to)
         return answer(await self._node.at(committee).pay_all(body.payments))
@@ -91,7 +92,7 @@ class StakeHandlers(Handlers):
 
         Responds once the committee has executed the request.
         """
-        bond = parse(await request.body(), service.Bond)
+        bond = parse(await request.body(), Bond)
         return answer(await self._node.at(committee).bond(bond.amount))
 
     @handles(routes.UNBOND)
@@ -103,7 +104,7 @@ class StakeHandlers(Handlers):
 
         Responds once the committee has executed the request.
         """
-        bond = parse(await request.body(), service.Bond)
+        bond = parse(await request.body(), Bond)
         return answer(await self._node.at(committee).unbond(bond.amount))
 
     @handles(routes.MEMBERS)
@@ -131,7 +132,7 @@ class StakeHandlers(Handlers):
     async def _join(self, request: Request, committee: CommitteeName = MAIN_COMMITTEE) -> Response:
         """Make this node a member of the committee; responds once the committee has executed the
         request."""
-        join = parse(await request.body(), service.Join)
+        join = parse(await request.body(), Join)
         if join.replaces is not None:
             check_peer("replaces", join.replaces)
             if join.bond is not None:
@@ -166,7 +167,7 @@ class StakeHandlers(Handlers):
 
         This node must be a member. Responds once the committee has executed the vote.
         """
-        vote = parse(await request.body(), service.Vote)
+        vote = parse(await request.body(), Vote)
         check_peer("member", vote.member)
         if vote.successor is not None:
             check_peer("successor", vote.successor)

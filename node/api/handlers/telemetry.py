@@ -6,7 +6,7 @@ from prometheus_client import CONTENT_TYPE_LATEST
 
 from node.api.handlers.base import Handlers, handles
 from node.routes import core as routes
-from node.schemas.service import Ready
+from node.schemas.status import Ready
 from protocols.genesis import MAIN_COMMITTEE
 
 

@@ -24,7 +24,7 @@ from node.commands.reading import read_id, read_peer
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.schemas.service import Committee
+    from node.schemas.committees import Committee
 
 BOND_DEFAULT = 1_000
 FREE_DEFAULT = 1_000

@@ -28,7 +28,8 @@ from node.machine.local_time import tell_clock
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.schemas.service import Applicant, CommitteeMember, Executed, Members
+    from node.schemas.members import Applicant, CommitteeMember, Members
+    from node.schemas.operations import Executed
 
 BOND_MAX = (1 << 63) - 1
 _APPLICANT_LABELS = {"waiting": "asks for a seat", "admitted": "admitted", "refused": "refused"}

@@ -25,7 +25,7 @@ from node.commands.reading import parse_peer, read_peer, read_peer_part, resolve
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.ledger.crossings.schemas import Crossings
-    from node.schemas.service import Account
+    from node.schemas.credits import Account
     from node.schemas.views import StakeFacts
 
 AMOUNT_MAX = (1 << 63) - 1

@@ -23,7 +23,7 @@ from node.features.tasks.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
     from node.home.folder import Home
-    from node.schemas.service import ModelNames, OwnTrade, Reliance, Status, Trading
+    from node.schemas.status import ModelNames, OwnTrade, Reliance, Status, Trading
 
 _MEASURE_SECONDS = 0.5
 

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count
 from node.machine.local_time import tell_clock
-from node.schemas.service import Prepaid, RunsAt, SellerOutlook
+from node.schemas.status import Prepaid, RunsAt, SellerOutlook
 
 
 def list_call_rows(

@@ -9,7 +9,8 @@ from econode.text.peer_names import format_peer_name
 from econode.text.quantities import format_count
 
 if TYPE_CHECKING:  # slow to import
-    from node.schemas.service import PartnerList, SharingState
+    from econode.schemas.sharing import SharingState
+    from node.schemas.status import PartnerList
 
 _NAMED_MAX = 8
 _REMEDIES = {

@@ -15,7 +15,7 @@ from node.features.pooling.exec.routes import QUEUES
 from node.features.pooling.partners import routes
 from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.features.tasks.jobs import routes as job_routes
-from node.schemas.service import Status
+from node.schemas.status import Status
 
 _MACHINES_SHOWN = 6
 _JOBS_SHOWN = 3

@@ -8,7 +8,7 @@ from node.features.calls.calls import reserves
 from node.features.calls.calls.reserves import RECENT_MS, Reserves
 from node.home.config import Calls, Config
 from node.problem import Problem
-from node.schemas.service import Trading
+from node.schemas.status import Trading
 from protocols.calls.rates import round_up
 from protocols.calls.reserves import RENEWALS_MAX, WEALTH_PARTS, Funds, TabBalance, plan_reserves
 from protocols.calls.tabs import UNSPENT_MAX

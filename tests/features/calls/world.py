@@ -27,7 +27,7 @@ from node.features.calls.calls.wire import Wire
 from node.features.tasks.jobs.service import Jobs
 from node.home.config import Config
 from node.problem import Problem
-from node.schemas.service import Trading
+from node.schemas.status import Trading
 from node.service_set import ServiceSet
 from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers

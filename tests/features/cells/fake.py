@@ -8,8 +8,8 @@ from crdt import facts
 from identity.keys import parse_peer_id
 from node.features.extras.cells import schemas
 from node.schemas.facts import describe_fact
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 
 
 class FakeCells:

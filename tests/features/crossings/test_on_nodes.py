@@ -16,7 +16,7 @@ from node.features.ledger.crossings.schemas import Stage
 from node.home.config import Capability
 from node.ledger.funding_notes import STAGES
 from node.problem import Problem
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from protocols.economy.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,

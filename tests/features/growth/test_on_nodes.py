@@ -12,7 +12,7 @@ import econode
 from devnet.invariants import check_conservation, check_crossing
 from devnet.ledger_files import read_history
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from protocols.growth.buying import LUMP_SUM_TASKS
 from tests.system.holder import Holder
 from tests.system.network import FREE, ROOT, wait_until

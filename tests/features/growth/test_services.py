@@ -20,8 +20,8 @@ from node.features.ledger.growth.service import SpreadService
 from node.features.tasks.tasks.capability_names import Chosen
 from node.home.config import Committees, Config, Growth
 from node.problem import Problem
-from node.schemas.service import TaskBatch, TaskRequest, TasksSubmitted
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest, TasksSubmitted
 from protocols.agents.price_list import PRICES, encode_prices
 from protocols.agents.strategies import Cost
 from protocols.economy.operations.operation import Bond, Export, Offer, TaskSpec, Transfer

@@ -7,8 +7,8 @@ from node.features.extras.auctions.schemas import AuctionState
 from node.features.tasks.history import schemas
 from node.pages import parse_place
 from node.problem import not_found
-from node.schemas.service import Task
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import Task
 from tests.features.auctions.fake import FakeAuctions
 
 

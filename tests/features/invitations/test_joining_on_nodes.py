@@ -6,7 +6,7 @@ from identity.keys import PrivateKey
 from node.features.joining.invitations.commands.volunteering import has_volunteered
 from node.home.built_in import FILE_STATS
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS, PATIENT
 from tests.system.network import FREE, Network, econode, read_place, wait_until
 

@@ -19,8 +19,8 @@ from node.features.tasks.jobs.service import Jobs
 from node.features.tasks.jobs.store import TaskEntry
 from node.features.tasks.tasks import submitter
 from node.problem import Problem
-from node.schemas.service import TaskBatch
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch
 from node.services import once
 from protocols.economy.operations.operation import Operation
 from tests.client.responses import UNASSIGNED

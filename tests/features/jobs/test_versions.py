@@ -12,7 +12,7 @@ from node.features.tasks.jobs.store import JobRecord, TaskEntry
 from node.features.tasks.tasks import versions
 from node.features.tasks.tasks.capability_names import Chosen
 from node.problem import Problem
-from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.tasks import TaskBatch, TaskRequest
 from protocols.economy.operations.operation import Operation
 from tests.features.forecasts.test_hurrier import Market
 

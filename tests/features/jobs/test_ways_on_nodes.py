@@ -9,7 +9,7 @@ from msgspec.structs import replace
 import econode
 from node.home.built_in import NATIVE
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.features.jobs.ways import END, Folder, Graph, Map, Pool, Spent
 from tests.features.native.seller import needs_landlock
 from tests.system.holder import Holder

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from devnet.manifest import choose_ports
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.features.offers.test_serve_on_nodes import Serving, list_offered
 from tests.system.dask_cluster import Dask
 from tests.system.network import Network, wait_until

@@ -6,7 +6,7 @@ import signal
 import pytest
 
 from node.agents.offers import LEASE_SECONDS
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.network import (
     ROOT,
     WAIT_S_MAX,

@@ -8,7 +8,7 @@ import pytest
 
 from devnet.manifest import choose_ports
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.network import ROOT, Network, wait_until
 
 

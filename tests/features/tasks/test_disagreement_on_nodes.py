@@ -5,7 +5,7 @@ import sys
 import pytest
 
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from node.work.health import FAILURES_MAX
 from protocols.genesis import Parameters
 from tests.features.offers.test_serve_on_nodes import Serving

@@ -9,7 +9,7 @@ from econode.jobs.feeder import Feeder
 from node.features.tasks.tasks.commands.inputs import find_files
 from node.features.tasks.tasks.commands.prices import tell_unwanted
 from node.problem import Problem
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.text.shell import remember_command
 
 

@@ -9,8 +9,8 @@ import pytest
 
 import econode
 from node.home.config import Capability
-from node.schemas.service import TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskRequest
 from protocols.genesis import Parameters
 from tests.system.network import ROOT, Network, RealNode, wait_until
 from tests.system.own_service import OwnService

@@ -12,7 +12,7 @@ from devnet.founding import write_home
 from identity.keys import PrivateKey
 from node.home.config import Capability
 from node.home.config_file import render_table
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from tests.system.network import Network, RealNode, wait_until
 
 CODE = """

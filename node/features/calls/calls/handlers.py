@@ -19,8 +19,8 @@ from node.features.calls.calls.ranking import CallWishes, make_call_id
 from node.features.calls.calls.service import CallService
 from node.problem import Problem
 from node.routes.route import BYTES
-from node.schemas.service import CAPABILITY_CHARS_MAX
 from node.schemas.task_options import WRONG_COST_MAX
+from node.schemas.tasks import CAPABILITY_CHARS_MAX
 from node.services.ranking.words import make_headers
 from node.work.hirers import Hirers
 from protocols.calls.rates import MICRO

@@ -14,7 +14,7 @@ from node.features.calls.calls.wire import Wire
 from node.features.calls.listings.service import Listings
 from node.machine.beat import await_beat
 from node.place import NodeContext
-from node.schemas.service import Prepaid, RunsAt, SellerOutlook
+from node.schemas.status import Prepaid, RunsAt, SellerOutlook
 from protocols.calls.messages import ANY_WARE
 from protocols.calls.rates import MICRO, Rates, round_up
 from protocols.calls.routing import SellerRecord

@@ -20,7 +20,7 @@ from node.machine.beat import await_beat
 from node.machine.json_files import read_json, write_json
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import Prepaid
+from node.schemas.status import Prepaid
 from node.services.trading import describe_trading
 from protocols.bounded import put_newest
 from protocols.calls.reserves import Funds, TabBalance, plan_reserves

@@ -3,7 +3,7 @@
 from typing import Literal
 
 from node.schemas.answer import Answer
-from node.schemas.service import Prepaid
+from node.schemas.status import Prepaid
 
 
 class CallRates(Answer, frozen=True):

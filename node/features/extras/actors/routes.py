@@ -2,7 +2,7 @@
 
 from node.features.extras.actors import schemas
 from node.routes.route import Route
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 # For CALL and SEND, the actor's hosts remember the idempotency key, and run each message once.
 CALL = Route(

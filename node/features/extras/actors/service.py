@@ -15,7 +15,7 @@ from node.grants.purse import ASKER
 from node.home.names import find_peer_by_name, is_peer_id, read_names
 from node.place import NodeContext
 from node.problem import Problem, not_found
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 from node.services.orders import order_fact
 from protocols.actors.deployment import ActorAddress, Deployment, compute_id, split_address
 from protocols.actors.messages import VALUE_BYTES_MAX, ActorAnswer, ActorCall, Verb

@@ -38,7 +38,7 @@ from node.text.shell import render_command
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.extras.ask.schemas import Asked, AskOrder
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 CapabilityArgument = Annotated[
     str | None, typer.Argument(metavar="CAPABILITY", help="The capability to run.")

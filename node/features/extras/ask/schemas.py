@@ -6,10 +6,10 @@ from typing import Annotated
 import msgspec
 
 from crdt.facts.votes import QUESTIONS_MAX
-from identity.schema import Amount
+from identity.schema import Amount, Positive
 from node.schemas.answer import Answer
-from node.schemas.service import CAPABILITY_CHARS_MAX, HexDigest, Positive
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import CAPABILITY_CHARS_MAX, HexDigest
 from protocols.ask.rules import Stakes
 
 _Capability = Annotated[str, msgspec.Meta(min_length=1, max_length=CAPABILITY_CHARS_MAX)]

@@ -21,8 +21,8 @@ from node.home.ask_rules import load_rules
 from node.ledger.history import read_cost, read_own_tasks
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services import once
 from protocols.agents.leases import DURATION_MS
 from protocols.agents.quotes import RequestedTerms

@@ -3,7 +3,7 @@ replicates."""
 
 from node.features.extras.cells import schemas
 from node.routes.route import Route
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 LIST = Route("GET", "/v1/cells", schemas.Cells, right="read", problems=(409,))
 GET = Route("GET", "/v1/cells/value", schemas.Cell, right="read")

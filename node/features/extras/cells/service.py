@@ -12,8 +12,8 @@ from node.features.extras.cells import schemas
 from node.grants.purse import ASKER
 from node.grants.words import explain_right
 from node.place import Place
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.services.log_news import LogNews
 from node.services.orders import order, order_fact, require_rules
 from protocols.economy.cells.rules import NAMES, PREPAID

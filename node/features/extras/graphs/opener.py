@@ -40,8 +40,8 @@ from node.problem import Problem
 from node.replication.blob_store import BlobError, StoreFull
 from node.replication.receipts import NotHeld
 from node.schemas.refusals import Rejection, explain_refusal
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services import once
 from node.services.once import Begun
 from protocols.agents.keys import sum_key_fees

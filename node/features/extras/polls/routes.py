@@ -2,7 +2,7 @@
 
 from node.features.extras.polls import schemas
 from node.routes.route import Route
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 LIST = Route("GET", "/v1/polls", schemas.Polls, right="read")
 SHOW = Route("GET", "/v1/polls/{poll}", schemas.Poll, right="read", problems=(409,))

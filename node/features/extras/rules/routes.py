@@ -5,7 +5,7 @@ An API token's spending limit could not bound a recurring payment, so only the o
 
 from node.features.extras.rules import schemas
 from node.routes.route import Route
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 
 SHOW = Route("GET", "/v1/rules", schemas.Rules, right="read")
 PROPOSE = Route(

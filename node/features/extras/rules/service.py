@@ -18,8 +18,8 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import Place
 from node.problem import Problem, ambiguous, not_found
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.service_set import Sample
 from node.services import once
 from node.services.orders import explained, order, order_fact, require_rules

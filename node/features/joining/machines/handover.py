@@ -10,7 +10,7 @@ from node.features.joining.seats.steward import Steward
 from node.grants.purse import ASKER
 from node.place import Place
 from node.problem import Problem, not_found
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 from protocols.machines.messages import MachinesTakeSeat
 
 _READY_SECONDS = 25.0

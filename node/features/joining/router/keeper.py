@@ -13,7 +13,7 @@ from node.features.joining.router.mapping import PortMapping
 from node.features.joining.router.way import GatewayRoute, find_gateway_route
 from node.logger.lines import about
 from node.place import NodeContext
-from node.schemas.service import RouterPort
+from node.schemas.status import RouterPort
 
 if TYPE_CHECKING:
     from node.features.joining.router.upnp import Router

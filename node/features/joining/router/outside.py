@@ -12,7 +12,7 @@ from node.links.observed import ExternalAddress
 from node.machine.beat import await_beat
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import OutsideAddress
+from node.schemas.status import OutsideAddress
 
 POLL_SECONDS = 2.0
 STUN_INTERVAL_SECONDS = 300.0

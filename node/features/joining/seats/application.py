@@ -21,8 +21,8 @@ from node.grants.purse import ASKER
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.problem import Problem
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.services.orders import order, order_fact
 from node.services.trading import describe_trading
 from protocols.committee import BYZANTINE_MEMBERS_MIN

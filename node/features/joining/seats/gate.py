@@ -17,7 +17,7 @@ from node.features.joining.seats.book import SeatBook
 from node.logger.lines import about
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import Applicant
+from node.schemas.members import Applicant
 from protocols.economy.operations.operation import JoinCommittee
 from protocols.messages import Submit
 from protocols.pbft.pool import Request

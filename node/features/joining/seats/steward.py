@@ -20,8 +20,8 @@ from node.features.joining.seats.readiness import REPORT_SECONDS, SuspendDetecto
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.place import NodeContext
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.services.orders import order, tell_fact
 from node.services.trading import find_refusal
 from protocols.agents.attendance import Attendance

@@ -13,7 +13,8 @@ from node.features.joining.seats.bottlenecks import observe_paths
 from node.features.joining.seats.gate import Gate
 from node.features.joining.seats.steward import Steward
 from node.place import Place
-from node.schemas import service
+from node.schemas import members as member_schemas
+from node.schemas.status import Reliance
 from protocols.agents.attendance import STEADY_MS
 from protocols.agents.seating import TARGET_SIZES, Observer, list_ready
 from protocols.committee import BYZANTINE_MEMBERS_MIN
@@ -23,7 +24,7 @@ from protocols.economy.seat_model import Applicant
 from protocols.seats import Decision
 
 
-def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
+def list_applicants(place: Place) -> tuple[member_schemas.Applicant, ...]:
     """List the applicants that the ledger records. If seats need no consent, the ledger records no
     applicants. The founder's node then lists those that have asked it for a seat.
     """
@@ -35,7 +36,7 @@ def list_applicants(place: Place) -> tuple[service.Applicant, ...]:
     is_member = place.services[SeatBook].may_consent()
     observer = place.services[Steward].observe() if is_member else None
     return tuple(
-        service.Applicant(
+        member_schemas.Applicant(
             peer_id=compute_peer_id(applicant.account),
             state=_find_decision(applicant, observer),
             consents=tuple(map(compute_peer_id, applicant.consents)),
@@ -80,7 +81,7 @@ def _explain_wait(
     return "a seat that becomes free" + (f", or {growth}" if next_size else "")
 
 
-def describe_reliance(place: Place) -> service.Reliance:
+def describe_reliance(place: Place) -> Reliance:
     """Describe the network's single points of failure: the nodes whose loss would leave the
     committee without a quorum, or leave the others unable to connect.
     """
@@ -96,16 +97,16 @@ def describe_reliance(place: Place) -> service.Reliance:
     peers = tuple(dict.fromkeys((*quorum.peers, *bottlenecks.peers)))
     subject = "also" if len(peers) == 1 else f"{', '.join(bottlenecks.peers)} is"
     reason = f"{quorum.reason}; {subject} {bottlenecks.reason}"
-    return service.Reliance(peers, reason, f"{quorum.remedy}; {bottlenecks.remedy}")
+    return Reliance(peers, reason, f"{quorum.remedy}; {bottlenecks.remedy}")
 
 
-def _describe_bottlenecks(place: Place, present: list[bytes]) -> service.Reliance:
+def _describe_bottlenecks(place: Place, present: list[bytes]) -> Reliance:
     """Describe the nodes that the others need in order to connect to each other. Empty if this node
     has too few connections to tell: it is a light node (without a ledger), or is not connected to a
     quorum.
     """
     if place.light is not None or len(present) < place.committee.q:
-        return service.Reliance()
+        return Reliance()
     paths = observe_paths(place.node)
     remedy = "another owner forwards a port, and names it by `econode up --address HOST:PORT`"
     if (only := paths.find_only_dialable()) is not None:
@@ -115,11 +116,11 @@ def _describe_bottlenecks(place: Place, present: list[bytes]) -> service.Relianc
         reason = "the only relay between some members"
         remedy = f"a node that can be dialled sets `[relay] enabled = true`, or {remedy}"
     else:
-        return service.Reliance()
-    return service.Reliance(tuple(map(compute_peer_id, needed)), reason, remedy)
+        return Reliance()
+    return Reliance(tuple(map(compute_peer_id, needed)), reason, remedy)
 
 
-def _describe_quorum(place: Place, present: list[bytes]) -> service.Reliance:
+def _describe_quorum(place: Place, present: list[bytes]) -> Reliance:
     committee = place.committee
     if committee.q == committee.n:
         needed = list(committee.members)
@@ -128,8 +129,8 @@ def _describe_quorum(place: Place, present: list[bytes]) -> service.Reliance:
         needed = present if len(present) == committee.q else list(committee.members)
         reason = f"{committee.q} of {committee.n} members are needed, and {len(present)} connected"
     else:
-        return service.Reliance()
-    return service.Reliance(tuple(map(compute_peer_id, needed)), reason, _suggest_remedy(place))
+        return Reliance()
+    return Reliance(tuple(map(compute_peer_id, needed)), reason, _suggest_remedy(place))
 
 
 def _suggest_remedy(place: Place) -> str:

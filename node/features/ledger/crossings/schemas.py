@@ -6,8 +6,8 @@ import msgspec
 
 from identity.schema import Positive
 from node.schemas.answer import Answer
-from node.schemas.service import TASKS_PER_REQUEST_MAX, TaskRequest
 from node.schemas.task_options import PLAIN, TaskOptions
+from node.schemas.tasks import TASKS_PER_REQUEST_MAX, TaskRequest
 
 CROSSINGS_MAX = 256
 """The most transfers in one response; the newest are kept."""

@@ -26,7 +26,7 @@ from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from protocols.economy.operations.operation import Export
 from protocols.growth import buying
 from protocols.growth.buying import Queue

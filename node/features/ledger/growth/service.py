@@ -19,7 +19,7 @@ from node.features.tasks.tasks.versions import list_capability_names
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.committees import Committee
-from node.schemas.service import TaskBatch, TasksSubmitted
+from node.schemas.tasks import TaskBatch, TasksSubmitted
 from node.services import once
 from protocols.genesis import MAIN_COMMITTEE
 from protocols.growth import buying

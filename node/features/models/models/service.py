@@ -51,7 +51,7 @@ from node.home.config_calls import Panel
 from node.machine.clock import read_clock_ms
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import ModelNames
+from node.schemas.status import ModelNames
 from node.services.avoided import suggest_unavoiding
 from node.services.readers import Readers, suggest_allowing
 from protocols.calls.metering import (

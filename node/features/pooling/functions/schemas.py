@@ -6,7 +6,7 @@ import msgspec
 
 from node.schemas.answer import Answer
 from node.schemas.needs import Written
-from node.schemas.service import CAPABILITY_CHARS_MAX
+from node.schemas.tasks import CAPABILITY_CHARS_MAX
 
 VERDICTS_MAX = 256
 _PeerId = Annotated[str, msgspec.Meta(max_length=64)]

@@ -9,7 +9,7 @@ from node.features.pooling.overview.schemas import Access
 from node.features.pooling.overview.service import Overviews
 from node.features.tasks.history.service import HistoryService
 from node.grants.purse import ASKER
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 
 
 class OverviewHandlers(Handlers):

@@ -3,7 +3,7 @@
 from typing import Literal
 
 from node.schemas.answer import Answer
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 
 
 class Period(Answer, frozen=True):

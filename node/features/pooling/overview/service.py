@@ -17,7 +17,7 @@ from node.features.pooling.overview.tally import compute_runway_ms, join_periods
 from node.features.tasks.jobs.service import Jobs
 from node.home.credits import choose_credits, limit_invitation
 from node.place import NodeContext, Place
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from protocols.economy.tabs.rules import compute_payout
 
 _COUNTING_SECONDS = 1.0

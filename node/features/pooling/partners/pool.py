@@ -18,7 +18,7 @@ from node.features.pooling.partners.loads import CommandQuotes, Loads
 from node.features.pooling.partners.schemas import Pool, PoolMachine
 from node.features.pooling.partners.service import Partners
 from node.place import NodeContext
-from node.schemas.service import Partner
+from node.schemas.status import Partner
 from protocols.calls.messages import Quote
 from protocols.calls.timed import compute_functions_id
 

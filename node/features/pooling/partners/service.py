@@ -14,7 +14,7 @@ from node.features.joining.peers.presence import Presence
 from node.features.models.models.shelf import Shelf
 from node.features.pooling.sharing.blocking import Blocking
 from node.place import NodeContext
-from node.schemas.service import Partner, PartnerList
+from node.schemas.status import Partner, PartnerList
 from node.scripts import python, wasm
 from node.services.direct_sellers import is_committee_unavailable
 

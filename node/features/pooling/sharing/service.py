@@ -9,6 +9,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.schemas.peers import Reason
+from econode.schemas.sharing import SharingState
 from identity.keys import parse_peer_id
 from node.agents.lone_seller import add_accepted_native
 from node.agents.offers import Offers
@@ -29,7 +30,6 @@ from node.native.fitness import recheck_fitness
 from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import SharingState
 from node.services.avoided import AvoidanceListener
 from node.services.readers import Readers
 from node.work.guests import Visit

@@ -12,8 +12,8 @@ from node.api.handlers.base import Handlers, handles
 from node.features.tasks.history import routes, schemas
 from node.features.tasks.history.service import HistoryService
 from node.schemas.auction_summary import AuctionState
-from node.schemas.service import PREFIX_MIN, TASK_STATES
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import PREFIX_MIN, TASK_STATES
 from protocols.genesis import MAIN_COMMITTEE
 
 _Limit = Annotated[int, Query(ge=1, le=schemas.HISTORY_PER_PAGE_MAX)]

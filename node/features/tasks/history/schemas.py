@@ -5,7 +5,7 @@ from typing import Any, Literal
 
 from node.schemas.answer import Answer
 from node.schemas.auction_summary import AuctionSummary
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 
 HISTORY_PER_PAGE_MAX = 200
 FOUND_MAX = 20

@@ -20,8 +20,8 @@ from node.pages import is_hex
 from node.place import Place
 from node.schemas.auction_summary import AuctionState, describe_summary
 from node.schemas.facts import describe_fact
-from node.schemas.service import Task
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import Task
 from node.services.fact_pages import read_fact_page
 from node.services.proofs import ProofService
 

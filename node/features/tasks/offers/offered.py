@@ -7,8 +7,8 @@ from crdt.facts import OfferedCapability
 from crdt.facts.resources import LABELS_MAX, Resources
 from identity.keys import compute_peer_id
 from node.agents.specifications import find_specification
+from node.schemas.capabilities import Capabilities, OfferedBy
 from node.schemas.needs import format_resources
-from node.schemas.service import Capabilities, OfferedBy
 from protocols.economy.seller_model import Agent
 
 

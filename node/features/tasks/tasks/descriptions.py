@@ -8,8 +8,8 @@ from econode.formats import failure_codes
 from identity.keys import compute_peer_id
 from node.features.tasks.tasks.waits import Waits, explain_unsold
 from node.problem import Problem
-from node.schemas.service import Task
 from node.schemas.task_options import Checks, TaskScore
+from node.schemas.tasks import Task
 from protocols.economy.checking import WAYS
 
 

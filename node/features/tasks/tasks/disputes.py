@@ -22,7 +22,7 @@ from node.ledger.history import read_task_facts
 from node.logger.lines import escape
 from node.place import Place
 from node.replication.blob_store import StoreFull
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from protocols.economy.checking import WAYS
 
 FETCH_SECONDS_MAX = 5.0

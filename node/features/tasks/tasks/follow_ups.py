@@ -36,7 +36,7 @@ from node.logger.lines import about
 from node.machine.beat import find_beat
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from node.services.ranking.book import RatingBook
 from node.services.ranking.store import OpenOrder, RatedPurchase
 from node.services.trading import may_lack_own_operations

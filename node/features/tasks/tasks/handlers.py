@@ -19,8 +19,8 @@ from node.features.tasks.tasks.items import split_id
 from node.features.tasks.tasks.planner import TaskPlanner
 from node.features.tasks.tasks.ratings import rate_call
 from node.features.tasks.tasks.schemas import HurryOrder, RatingOrder, TaskPlanOrder
-from node.schemas import service
-from node.schemas.task_options import TaskState
+from node.schemas.task_options import TaskAnswer, TaskState
+from node.schemas.tasks import TASKS_PER_PAGE_MAX, TaskBatch, TaskPage
 from node.services.ranking.book import CALL_PREFIX, RatingBook
 from node.services.ranking.words import make_headers
 from node.work.hirers import Hirers
@@ -63,7 +63,7 @@ class TaskHandlers(Handlers):
         With `anywhere`, the first tasks of a `paced` batch go to the committee with the shortest
         queue; submit the others again.
         """
-        batch = parse(await request.body(), service.TaskBatch)
+        batch = parse(await request.body(), TaskBatch)
         with self._node.services[Hirers].ordering(request.headers.get(HIRER_HEADER, "")):
             if anywhere and committee == MAIN_COMMITTEE:
                 return answer(await self._node.spreading.submit(batch))
@@ -73,7 +73,7 @@ class TaskHandlers(Handlers):
     async def _list(
         self,
         state: TaskState | None = None,
-        limit: Annotated[int, Query(ge=1, le=service.TASKS_PER_PAGE_MAX)] = 100,
+        limit: Annotated[int, Query(ge=1, le=TASKS_PER_PAGE_MAX)] = 100,
         cursor: HexCursor = None,
         committee: CommitteeName = MAIN_COMMITTEE,
     ) -> Response:
@@ -163,7 +163,7 @@ class TaskHandlers(Handlers):
     ) -> Response:
         """Accept a task's delivered result and pay all or part of its price. The response comes
         once the payment is settled."""
-        body = parse(await request.body(), service.TaskAnswer)
+        body = parse(await request.body(), TaskAnswer)
         task_service = await self._locate(committee, prefix)
         return answer(await task_service.answer_task(prefix.lower(), body.paid_ppm, judged))
 
@@ -234,7 +234,7 @@ class TaskHandlers(Handlers):
         items = await self._node.at(actual_committee).list_items(prefix.lower())
         if actual_committee != committee:
             items = [replace(item, committee=actual_committee) for item in items]
-        return answer(service.TaskPage(tasks=tuple(items), next=None))
+        return answer(TaskPage(tasks=tuple(items), next=None))
 
     @handles(routes.PACK_SIZE)
     async def _pack_size(

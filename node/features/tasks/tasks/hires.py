@@ -5,7 +5,7 @@ import trio
 from crdt.tasks import TaskRow
 from node.ledger.history import read_earned, read_ended
 from node.place import Place
-from node.schemas.service import Hires
+from node.schemas.tasks import Hires
 from node.services.ranking.book import RatingBook
 from protocols.calls.rates import MICRO
 

@@ -32,7 +32,7 @@ from node.place import Place
 from node.problem import Problem
 from node.replication.blob_store import BlobAbsent, StoreFull
 from node.replication.blobs import BlobUnavailable
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from protocols.agents.packs import encode_pack_output, list_leaves
 from protocols.bounded import put_newest
 

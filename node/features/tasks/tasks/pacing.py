@@ -20,7 +20,7 @@ from node.grants.purse import ASKER, Asker
 from node.grants.words import explain_limit
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from protocols.agents import meters
 from protocols.agents.keys import sum_key_fees
 from protocols.economy.checking import read_checking

@@ -11,7 +11,7 @@ from node.grants.purse import ASKER
 from node.place import Place
 from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.services.ranking.book import RatingBook
 from node.services.ranking.store import PURCHASES_MAX, RatedPurchase
 from protocols.ranking.records import Counts

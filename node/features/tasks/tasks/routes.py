@@ -2,8 +2,8 @@
 
 from node.features.tasks.tasks import schemas
 from node.routes.route import Route
-from node.schemas.service import Task, TaskBatch, TaskPage, TasksSubmitted
 from node.schemas.task_options import TaskAnswer
+from node.schemas.tasks import Task, TaskBatch, TaskPage, TasksSubmitted
 
 SUBMIT = Route(
     "POST",

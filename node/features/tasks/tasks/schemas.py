@@ -9,8 +9,8 @@ from crdt.facts.tasks import Verification
 from identity.schema import Amount, Positive
 from node.features.tasks.forecasts.schemas import JobForecast
 from node.schemas.answer import Answer
-from node.schemas.service import HexDigest
 from node.schemas.task_options import TaskOptions, TaskState
+from node.schemas.tasks import HexDigest
 
 PLANNED_MAX = 100_000
 """The most tasks that one plan may cover."""

@@ -39,9 +39,10 @@ from node.ledger.file import explain_absence
 from node.ledger.history import read_cost
 from node.place import Place
 from node.problem import Problem, ambiguous
-from node.schemas import service
+from node.schemas import tasks as task_schemas
 from node.schemas.refusals import explain_reason
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import Hires, TaskBatch, TaskPage, TasksSubmitted
 from node.services.orders import finish_earlier_attempt, order
 from node.services.ranking.book import RatingBook
 from protocols.economy.operations.tasks import AcceptWork, CancelTask
@@ -79,8 +80,8 @@ class TaskService:
         return choose_for(self._place, capability, None).takes_files
 
     async def submit_tasks(
-        self, wanted: service.TaskBatch, names: Sequence[CapabilityName] = ()
-    ) -> service.TasksSubmitted:
+        self, wanted: TaskBatch, names: Sequence[CapabilityName] = ()
+    ) -> TasksSubmitted:
         """Open tasks. `names` are the request's original capability names, if the caller has
         replaced them by ids.
 
@@ -89,9 +90,7 @@ class TaskService:
         """
         return await self._place.services[TaskSubmitter].submit(wanted, names)
 
-    async def tasks(
-        self, state: TaskState | None, limit: int, cursor: str | None
-    ) -> service.TaskPage:
+    async def tasks(self, state: TaskState | None, limit: int, cursor: str | None) -> TaskPage:
         after = bytes.fromhex(cursor) if cursor else None
         await self._node.ledger.flush()
         rows = await self._node.ledger.read_tasks(
@@ -99,11 +98,11 @@ class TaskService:
         )
         await self._waits.load_former_names(self._place, rows)
         next_cursor = rows[-1].task.hex() if len(rows) == limit else None
-        return service.TaskPage(
+        return TaskPage(
             tasks=tuple(describe_task(row, self._waits) for row in rows), next=next_cursor
         )
 
-    async def task(self, prefix: str) -> service.Task:
+    async def task(self, prefix: str) -> task_schemas.Task:
         """Describe the task whose id begins with `prefix` (PREFIX_MIN or more hex digits), or the
         one input of it that a suffix `.NUMBER` names. Problems: not-found, ambiguous."""
         row, number = await self._find_item(prefix)
@@ -120,7 +119,7 @@ class TaskService:
             return "", ""
         return purchase.explain(row.winner), purchase.warning
 
-    async def sum_hires(self, prefix: str) -> service.Hires | None:
+    async def sum_hires(self, prefix: str) -> Hires | None:
         return await sum_hires(self._place, await self._find_task(prefix))
 
     async def read_cost(self, prefix: str) -> int | None:
@@ -132,7 +131,7 @@ class TaskService:
             return None
         return await trio.to_thread.run_sync(read_cost, path, self._committee, row)
 
-    async def list_items(self, prefix: str) -> list[service.Task]:
+    async def list_items(self, prefix: str) -> list[task_schemas.Task]:
         """Describe each item of a pack as a task of its own. Problems: not-found, ambiguous, and
         those of fetching a result."""
         row = await self._find_task(prefix)
@@ -295,7 +294,7 @@ class TaskService:
         await check_tasks(self._place, [task.id])
         return row, task
 
-    async def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> service.Task:
+    async def answer_task(self, prefix: str, paid_ppm: int, judged: int = 0) -> task_schemas.Task:
         """Accept a delivered result at `paid_ppm` of its price, and return the task. `judged` is
         as for `note_answer`. Raises Problem."""
         if await finish_earlier_attempt(self._place):
@@ -317,7 +316,7 @@ class TaskService:
             raise explain_no_result(task)
         return await rate_task(self._place, row, task, is_right=is_right)
 
-    async def cancel_task(self, prefix: str) -> service.Task:
+    async def cancel_task(self, prefix: str) -> task_schemas.Task:
         """Cancel a task, and return it. Raises Problem."""
         if await finish_earlier_attempt(self._place):
             return await self.task(prefix)

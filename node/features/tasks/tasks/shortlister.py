@@ -16,7 +16,7 @@ from node.features.tasks.tasks.shortlists import (
 )
 from node.features.tasks.tasks.specs import Offering
 from node.place import Place
-from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services.ranking import words
 from node.services.ranking.book import RatingBook, get_grant_id
 from node.services.ranking.store import OpenOrder, RatedPurchase

@@ -34,8 +34,8 @@ from node.features.tasks.tasks.pauses import Pauses
 from node.place import Place
 from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services.avoided import exclude_avoided
 from node.services.orders import require_rules
 from node.services.readers import Readers

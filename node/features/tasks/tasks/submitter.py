@@ -25,7 +25,7 @@ from node.features.tasks.tasks.versions import find_meaning, list_capability_nam
 from node.place import Place
 from node.problem import Problem
 from node.replication.receipts import NotHeld
-from node.schemas import service
+from node.schemas.tasks import TaskBatch, TasksSubmitted
 from node.services import once
 from node.services.orders import order
 from protocols.agents.keys import compute_key_fees
@@ -45,10 +45,10 @@ class TaskSubmitter:
 
     async def submit(
         self,
-        wanted: service.TaskBatch,
+        wanted: TaskBatch,
         names: Sequence[CapabilityName] = (),
         substitution: Substitution | None = None,
-    ) -> service.TasksSubmitted:
+    ) -> TasksSubmitted:
         """Open tasks, as `TaskService.submit_tasks` describes. With a `substitution`, the one task
         takes the place of an earlier one."""
         await once.discard_unexecuted_attempt(self._place)
@@ -64,11 +64,11 @@ class TaskSubmitter:
 
     async def _submit(
         self,
-        batch: service.TaskBatch,
+        batch: TaskBatch,
         job: Job | None,
         names: Sequence[CapabilityName],
         shortlister: Shortlister,
-    ) -> service.TasksSubmitted:
+    ) -> TasksSubmitted:
         notes = list_notes(self._place, batch)
         specs = await make_specs(self._place, batch, narrow=shortlister.narrow)
         notes += list_budget_notes(batch, specs)
@@ -112,11 +112,11 @@ class TaskSubmitter:
     async def _open_tasks(
         self,
         specs: Sequence[TaskSpec],
-        batch: service.TaskBatch,
+        batch: TaskBatch,
         notes: tuple[str, ...],
         job: Job | None,
         names: Sequence[CapabilityName] = (),
-    ) -> service.TasksSubmitted:
+    ) -> TasksSubmitted:
         node = self._node
         place = self._place
         others = [key for key in place.committee.members if key != node.key.public]
@@ -154,7 +154,7 @@ class TaskSubmitter:
         fees = state.parameters.operation_fee
         if not state.books.rules.escrowed_key_fees:
             fees += sum(compute_key_fees(state, fact.terms) for fact in opened)
-        return service.TasksSubmitted(
+        return TasksSubmitted(
             tasks=tuple(fact.task.hex() for fact in opened),
             reserved=tuple(sum(move.amount for move in fact.moves) for fact in opened),
             fees=fees,

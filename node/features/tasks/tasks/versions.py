@@ -15,7 +15,7 @@ from node.features.tasks.tasks.capability_names import Chosen
 from node.features.tasks.tasks.specs import choose_for
 from node.place import NodeContext, Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 
 
 def list_capability_names(committee: bytes, batch: TaskBatch) -> list[CapabilityName]:

@@ -25,7 +25,7 @@ from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import format_resources
-from node.schemas.service import HaltedMarket
+from node.schemas.status import HaltedMarket
 from node.text.amounts import format_range
 from protocols.bounded import put_newest
 from protocols.economy.books import Books

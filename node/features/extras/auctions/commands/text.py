@@ -9,7 +9,7 @@ from node.machine.local_time import tell_day
 
 if TYPE_CHECKING:
     from node.features.extras.auctions.schemas import Auction, AuctionBundle, AuctionSummary
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 PEER_CHARS = 16
 

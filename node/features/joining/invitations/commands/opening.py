@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.home.config import Network
     from node.home.folder import Home
-    from node.schemas.service import RouterPort
+    from node.schemas.status import RouterPort
 
 OpenPortOption = Annotated[
     bool | None,

@@ -21,7 +21,7 @@ from node.features.tasks.tasks.commands.reading import Results
 if TYPE_CHECKING:
     from econode.formats.file_list import NamedFile
     from node.client.client import NodeClient
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 SHOWN_BYTES_MAX = 8 << 10
 DONE = ("settled", "delivered")

@@ -12,7 +12,7 @@ from node.text.shell import repeat_command
 if TYPE_CHECKING:
     from node.client.client import NodeClient
     from node.features.tasks.tasks.commands.verdicts import Terms
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 
 def check_before_paying(

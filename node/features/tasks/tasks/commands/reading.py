@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from econode.formats.pack_format import ItemResult
     from node.client.client import NodeClient
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 
 class Statuses:

@@ -51,7 +51,7 @@ from node.features.tasks.tasks.commands.wait import (
     warn_may_be_submitted,
 )
 from node.problem import Problem
-from node.schemas.service import Task, TaskRequest
+from node.schemas.tasks import Task, TaskRequest
 
 
 class SubmitSettings(NamedTuple):

@@ -93,7 +93,7 @@ from node.machine.local_time import tell_day
 from node.text.shell import render_command
 
 if TYPE_CHECKING:
-    from node.schemas.service import Hires
+    from node.schemas.tasks import Hires
 
 app = make_app("Submit tasks and fetch results.")
 

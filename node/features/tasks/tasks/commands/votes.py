@@ -7,7 +7,7 @@ from node.commands.common import shorten
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
 
 ANSWERS_SHOWN = 10
 

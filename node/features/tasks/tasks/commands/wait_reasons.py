@@ -7,7 +7,8 @@ from typing import TYPE_CHECKING, Any
 from node.machine.local_time import tell_clock
 
 if TYPE_CHECKING:
-    from node.schemas.service import HaltedMarket, Task
+    from node.schemas.status import HaltedMarket
+    from node.schemas.tasks import Task
 
 
 def tell_waiting(task: Task) -> str:
