@@ -8,8 +8,9 @@ import trio
 from linking import address_of, exchange, find_link, make, running
 
 from devnet.manifest import choose_ports
-from node.links import accounts, host, link, swarm, transport, yamux
+from node.links import accounts, host, link, transport, yamux
 from node.links.accounts import AccountConnections
+from node.links.swarm import CONNECTIONS_PER_PEER_MAX, PENDING_PER_ADDRESS_MAX, STRANGERS_MAX
 from node.links.transport import PeerAddress
 from tests.waiting import until
 
@@ -64,13 +65,13 @@ def test_accounts_leave_files_for_the_node(monkeypatch, limit, room):
 
 
 def test_all_others_together_leave_room_for_members():
-    others = accounts.ACCOUNTS_MAX * (1 + accounts.SPARES_SHARE) + swarm.STRANGERS_MAX
-    assert others + transport.PEERS_MAX * swarm.CONNECTIONS_PER_PEER_MAX < host.CONNECTIONS_MAX
+    others = accounts.ACCOUNTS_MAX * (1 + accounts.SPARES_SHARE) + STRANGERS_MAX
+    assert others + transport.PEERS_MAX * CONNECTIONS_PER_PEER_MAX < host.CONNECTIONS_MAX
 
 
 async def test_a_full_node_refuses_an_account_and_admits_a_bonded_one_and_a_member(monkeypatch):
     monkeypatch.setattr(accounts, "ACCOUNTS_MAX", 3)
-    monkeypatch.setattr(swarm, "STRANGERS_PER_ADDRESS_MAX", 1)
+    monkeypatch.setattr("node.links.swarm.STRANGERS_PER_ADDRESS_MAX", 1)
     *early, late, bonded, member = (make(number) for number in range(2, 8))
     node = make(1, is_bonded=bonded.public_key.__eq__, is_member=member.public_key.__eq__)
     lost = []
@@ -121,7 +122,7 @@ def test_a_crowded_peer_is_dialled_seldom_and_at_scattered_times():
 
 
 async def test_a_stranger_that_got_credits_is_not_closed_for_the_next_stranger(monkeypatch):
-    monkeypatch.setattr(swarm, "STRANGERS_MAX", 1)
+    monkeypatch.setattr("node.links.swarm.STRANGERS_MAX", 1)
     funded: set[bytes] = set()
     node, newcomer, stranger = make(1, allow=funded.__contains__), make(2), make(3)
     async with running(node, newcomer, stranger):
@@ -141,7 +142,7 @@ async def test_handshakes_under_way_survive_a_crowd_that_dials_at_once():
 
     swarm = make(1)._host.swarm
     entered = [swarm._register_handshake("one address", Spoken()) for _ in range(1_024)]
-    half = swarm.PENDING_PER_ADDRESS_MAX // 2
+    half = PENDING_PER_ADDRESS_MAX // 2
     assert [x for x in entered if not x.scope.cancel_called] == entered[:half] + entered[-half:]
 
 

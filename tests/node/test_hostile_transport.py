@@ -17,11 +17,16 @@ from libp2p.pubsub.pb.rpc_pb2 import RPC, PeerInfo
 from libp2p.utils.varint import encode_varint_prefixed
 from linking import LOOPBACK, address_of, exchange, find_link, make, running
 
-from node.links import framing, libp2p_shims, swarm, yamux
+from node.links import framing, libp2p_shims, yamux
 from node.links.bans import KEPT_OUT_SECONDS, SCORE_MAX, VIOLATION, Bans
 from node.links.host import Host
 from node.links.peer_ids import make_peer_id, read_public_key
-from node.links.swarm import DialError
+from node.links.swarm import (
+    CONNECTIONS_PER_PEER_MAX,
+    PENDING_PER_ADDRESS_MAX,
+    DialError,
+    GuardedSwarm,
+)
 from node.links.transport import PeerAddress, Transport
 from tests.waiting import until
 
@@ -270,7 +275,7 @@ async def test_random_bytes_on_the_port():
 
 async def test_silent_connections_do_not_lock_others_out():
     async with attacked() as victim:
-        streams = [await open_tcp(victim) for _ in range(swarm.PENDING_PER_ADDRESS_MAX + 20)]
+        streams = [await open_tcp(victim) for _ in range(PENDING_PER_ADDRESS_MAX + 20)]
         assert await is_closed(streams[0])  # the oldest made place
         await exchange_with_newcomer(victim)
         for stream in streams:
@@ -282,7 +287,7 @@ async def test_who_has_spoken_is_not_dropped_for_the_silent():
         speaker = await open_tcp(victim)
         await speaker.send_all(b"\x13/multistream/1.0.0\n")
         assert await speaker.receive_some(1)  # an answer: it was heard
-        silent = [await open_tcp(victim) for _ in range(swarm.PENDING_PER_ADDRESS_MAX + 20)]
+        silent = [await open_tcp(victim) for _ in range(PENDING_PER_ADDRESS_MAX + 20)]
         assert await is_closed(silent[0])
         assert any(each.stream.has_spoken for each in victim._host.swarm._pending)
         for stream in (speaker, *silent):
@@ -358,7 +363,7 @@ async def test_tiny_frames_are_handled_a_few_at_a_turn():
 
 
 async def test_asking_for_replies_and_reading_none(monkeypatch):
-    monkeypatch.setattr(swarm.GuardedSwarm, "_find_pace", lambda *_: None)  # it would take a while
+    monkeypatch.setattr(GuardedSwarm, "_find_pace", lambda *_: None)  # it would take a while
     async with attacked() as victim, attacker(victim) as (enemy, connection):
         muxed = connection.muxed_conn
         pings = PING_SYN.pack(0, 2, 1, 0, 7) * 5_000
@@ -393,7 +398,7 @@ async def test_many_connections_of_one_peer_and_many_strangers(monkeypatch):
     async with attacked(allow=honest.__contains__) as victim, contextlib.AsyncExitStack() as stack:
         for number in range(100, 110):
             enemy, _ = await stack.enter_async_context(attacker(victim, bytes([number]) * 32))
-        for _ in range(swarm.CONNECTIONS_PER_PEER_MAX + 3):
+        for _ in range(CONNECTIONS_PER_PEER_MAX + 3):
             await enemy.dial(victim.public_key, victim.listen_addresses()[0])
         swarm = victim._host.swarm
         await until(lambda: len(swarm.connections[enemy.libp2p.get_id()]) <= 4)
