@@ -14,6 +14,7 @@ from node.features.joining.seats.routes import ADMIT
 from node.features.joining.seats.schemas import Admission
 from node.machine.installation import make_command
 from node.problem import Problem
+from node.routes import core as core_routes
 
 SECOND = "work"
 """The name of the second committee."""
@@ -66,7 +67,7 @@ def change_seats(town: Town, draw: random.Random) -> None:
                 member.wait(lambda client: client.call(ADMIT, admission), "an admission")
         waiting[0].ask(lambda client: client.join_committee())
     else:
-        draw.choice(town.nodes[1:]).ask(lambda client: client.leave_committee())
+        draw.choice(town.nodes[1:]).ask(lambda client: client.call(core_routes.LEAVE))
     town.first.wait(lambda client: client.status().epoch > now.epoch, "another epoch")
 
 

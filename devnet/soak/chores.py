@@ -16,6 +16,8 @@ from devnet.workload import choose_files, read_file
 from node import file_stats
 from node.client.client import NodeClient
 from node.problem import Problem
+from node.routes import core as core_routes
+from node.schemas.credits import Bond
 from node.schemas.task_options import PLAIN, TaskOptions
 from node.schemas.tasks import Task, TaskRequest
 from protocols.economy.unbondings import UNBONDINGS_PER_ACCOUNT_MAX
@@ -98,7 +100,7 @@ def bond_and_take_back(town: Town, draw: random.Random) -> None:
     owner.ask(lambda client: client.bond(amount))
     (account,) = owner.ask(lambda client: client.stake(owner.peer_id)).accounts
     if len(account.unbondings) < UNBONDINGS_PER_ACCOUNT_MAX:
-        owner.ask(lambda client: client.unbond(amount))
+        owner.ask(lambda client: client.call(core_routes.UNBOND, Bond(amount=amount)))
 
 
 def share_data(town: Town, draw: random.Random) -> None:

@@ -15,7 +15,8 @@ from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from econode.node import Node as Connected
 from node.client.http import explain
-from node.features.extras.actors.schemas import ActorOrder
+from node.features.extras.actors import routes as actor_routes
+from node.features.extras.actors.schemas import ActorConsent, ActorOrder
 
 COUNTERS = 50
 SECONDS = DURATION_MS // 1_000
@@ -62,13 +63,15 @@ def count_under_lock(town: Town, draw: random.Random) -> None:
 def deploy_counters(town: Town) -> None:
     """Deploy counter actors on the first node (whose memory is watched) and two that get killed."""
     for node in town.nodes[1:3]:
-        node.ask(lambda client: client.actors.consent(town.first.peer_id))
+        node.ask(
+            lambda client: client.call(actor_routes.CONSENT, ActorConsent(town.first.peer_id, True))
+        )
     peers = tuple(node.peer_id for node in town.nodes)
     source = Path(counters.__file__).read_text()
     order = ActorOrder(
         "counter", source, class_name="Counter", hosts=peers[:3], callers=peers[3:], groups=3
     )
-    town.first.wait(lambda client: client.actors.deploy(order), "actors are deployed")
+    town.first.wait(lambda client: client.call(actor_routes.DEPLOY, order), "actors are deployed")
 
 
 def call_a_counter(town: Town, draw: random.Random) -> None:

@@ -15,6 +15,8 @@ from devnet.soak.tally import Wrong
 from devnet.soak.town import Node, Town
 from node.client.client import NodeClient
 from node.features.extras.auctions.schemas import AUCTION_KINDS, Auction, AuctionLot, AuctionOrder
+from node.features.extras.market import routes as market_routes
+from node.features.extras.market.schemas import VariableReport, VariableValue
 from node.problem import Problem
 
 LIMIT = 2_000
@@ -88,16 +90,17 @@ def tune(town: Town, draw: random.Random) -> None:
         cap=100,
         deposit=100,
     )
-    opened = sponsor.ask(lambda client: client.market.open_variable(terms))
+    opened = sponsor.ask(lambda client: client.call(market_routes.OPEN, terms))
     auction = opened.auction or ""
     holder.wait(lambda client: client.auctions.show(auction), "the auction of the right")
     holder.ask(lambda client: client.auctions.bid(auction, 30))
     _wait_state(holder, name, "term")
-    holder.ask(lambda client: client.market.set_variable(name, "20"))
+    holder.ask(lambda client: client.call(market_routes.SET, VariableValue(value="20"), name=name))
     _wait_state(holder, name, "report")
     _report(town, name)
     _wait_state(sponsor, name, "closed")
-    if sponsor.wait(lambda c: c.market.variable(name), name).summary.value != "20":
+    variable = sponsor.wait(lambda client: client.call(market_routes.VARIABLE, name=name), name)
+    if variable.summary.value != "20":
         raise Wrong(f"variable {name} has another value than its holder set")
 
 
@@ -107,14 +110,18 @@ def _report(town: Town, name: str) -> None:
     for node in town.nodes:
         if node.peer_id in members:
             try:
-                node.ask(lambda client: client.market.report(name, 800_000))
+                node.ask(
+                    lambda client: client.call(
+                        market_routes.REPORT, VariableReport(objective_ppm=800_000), name=name
+                    )
+                )
             except Problem:
                 continue
 
 
 def _wait_state(node: Node, name: str, wanted: str) -> None:
     def look(client: NodeClient) -> bool:
-        state = client.market.variable(name).summary.state
+        state = client.call(market_routes.VARIABLE, name=name).summary.state
         return state in (wanted, "closed")
 
     node.wait(look, f"{name}: {wanted}")

@@ -6,20 +6,14 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING
 
 from econode.client.caller import REPEAT_S, TOO_MANY_STREAMS
-from node.client.actors import ActorClient
 from node.client.auctions import AuctionClient
-from node.client.cells import CellClient
 from node.client.graphs import GraphClient
 from node.client.history import HistoryClient
-from node.client.hooks import HookClient
 from node.client.http import HttpClient, quote
-from node.client.http import not_running as not_running
-from node.client.invitations import InvitationClient
-from node.client.market import MarketClient
-from node.client.offers import OfferClient
-from node.client.tokens import TokenClient
 from node.features.joining.data import routes as data_routes
 from node.features.joining.data import schemas as service_data
+from node.features.joining.invitations import routes as invitation_routes
+from node.features.joining.invitations.schemas import InvitationLine
 from node.features.ledger.crossings import routes as crossings_routes
 from node.features.ledger.crossings.schemas import (
     Crossing,
@@ -27,9 +21,6 @@ from node.features.ledger.crossings.schemas import (
     Crossings,
     Funding,
     FundingRequest,
-    Fundings,
-    Reopened,
-    ReopenRequest,
 )
 from node.features.ledger.evidence import routes as evidence_routes
 from node.features.ledger.evidence.schemas import EvidenceItem, EvidenceList
@@ -46,11 +37,12 @@ from node.schemas.committees import Committees, ConsentRequest, FormRequest
 from node.schemas.connections import Peers
 from node.schemas.credits import Bond, Payments, Stake, Transfer
 from node.schemas.log import LogEntry, LogPage
-from node.schemas.members import Join, Members, Vote
+from node.schemas.members import Join, Members
 from node.schemas.operations import Accepted, Executed
-from node.schemas.status import Health, Status
+from node.schemas.status import Status
 from node.schemas.task_options import PLAIN, TaskAnswer, TaskOptions
 from node.schemas.tasks import Task, TaskBatch, TaskPage, TaskRequest, TasksSubmitted
+from node.schemas.tokens import KEPT_NAME, TokenMade
 from node.schemas.views import Reputation
 
 if TYPE_CHECKING:  # only `prove` needs this type
@@ -69,10 +61,7 @@ POLL_S = 1.0
 
 
 class NodeClient(HttpClient):
-    """One method for each of the API's routes."""
-
-    def health(self) -> Health:
-        return self.call(routes.HEALTH)
+    """Adds methods for the routes that have many callers, or need more than `call(route)`."""
 
     def status(self) -> Status:
         return self.call(routes.STATUS)
@@ -85,14 +74,6 @@ class NodeClient(HttpClient):
         return AuctionClient(self)
 
     @property
-    def actors(self) -> ActorClient:
-        return ActorClient(self)
-
-    @property
-    def cells(self) -> CellClient:
-        return CellClient(self)
-
-    @property
     def graphs(self) -> GraphClient:
         return GraphClient(self)
 
@@ -100,25 +81,45 @@ class NodeClient(HttpClient):
     def history(self) -> HistoryClient:
         return HistoryClient(self)
 
-    @property
-    def hooks(self) -> HookClient:
-        return HookClient(self)
+    def make_token(
+        self,
+        name: str,
+        may: str,
+        limit: int | None = None,
+        period: str | None = None,
+        duration_ms: int | None = None,
+        spaces: tuple[str, ...] = (),
+        origins: tuple[str, ...] = (),
+    ) -> TokenMade:
+        order = {"name": name, "may": may, "limit": limit, "period": period}
+        order |= {"duration_ms": duration_ms}
+        return self.call(routes.MAKE_TOKEN, order | {"spaces": spaces, "origins": origins})
 
-    @property
-    def invitations(self) -> InvitationClient:
-        return InvitationClient(self)
+    def set_kept_token(
+        self, limit: int | None, period: str | None, spaces: tuple[str, ...], allow: bool
+    ) -> TokenMade:
+        order = {"name": KEPT_NAME, "may": "trade", "limit": limit, "period": period}
+        kept = "allow" if allow else "change"
+        return self.call(routes.MAKE_TOKEN, order | {"spaces": spaces, "kept": kept})
 
-    @property
-    def market(self) -> MarketClient:
-        return MarketClient(self)
-
-    @property
-    def offers(self) -> OfferClient:
-        return OfferClient(self)
-
-    @property
-    def tokens(self) -> TokenClient:
-        return TokenClient(self)
+    def make_invitation(
+        self,
+        credits: int,
+        duration_ms: int,
+        member: bool = False,
+        *,
+        seat: bool = True,
+        machines: int = 0,
+    ) -> InvitationLine:
+        order = {"credits": credits, "duration_ms": duration_ms}
+        if member:
+            order["member"] = True
+        if not seat:
+            order["seat"] = False
+        if machines:
+            order["machines"] = machines
+        made = self.call(invitation_routes.MAKE, order)
+        return self.call(invitation_routes.SHOW, id=made.id)
 
     def put_blob(self, data: bytes, sealed: bool = False) -> BlobStored:
         """Upload a task's input. With `sealed` it is encrypted for its sellers and checkers."""
@@ -199,9 +200,6 @@ class NodeClient(HttpClient):
     def crossing(self, operation: str) -> Crossing:
         return self.call(crossings_routes.CROSSING, operation=quote(operation))
 
-    def reopen_border(self, neighbour: str) -> Reopened:
-        return self.call(crossings_routes.REOPEN, ReopenRequest(neighbour=neighbour))
-
     def fund_tasks(
         self,
         tasks: Sequence[TaskRequest],
@@ -222,17 +220,11 @@ class NodeClient(HttpClient):
     def funding(self, prefix: str) -> Funding:
         return self.call(crossings_routes.FUNDING, prefix=quote(prefix))
 
-    def fundings(self) -> Fundings:
-        return self.call_pages(crossings_routes.FUNDINGS, "fundings")
-
     def crossings(self) -> Crossings:
         return self.call_pages(crossings_routes.CROSSINGS, "crossings")
 
     def bond(self, amount: int) -> Executed:
         return self.call(routes.BOND, Bond(amount=amount))
-
-    def unbond(self, amount: int) -> Executed:
-        return self.call(routes.UNBOND, Bond(amount=amount))
 
     def members(self) -> Members:
         return self.call_pages(routes.MEMBERS, "members")
@@ -240,17 +232,6 @@ class NodeClient(HttpClient):
     def join_committee(self, bond: int | None = None, replaces: str | None = None) -> Executed:
         body = Join(bond=bond, replaces=replaces)
         return self.call(routes.JOIN, body)
-
-    def leave_committee(self) -> Executed:
-        return self.call(routes.LEAVE)
-
-    def vote_member(self, member: str, successor: str | None) -> Executed:
-        """Vote to replace `member` with `successor`, or with None to remove it.
-
-        Naming the member as its own successor withdraws the vote.
-        """
-        body = Vote(member=member, successor=successor)
-        return self.call(routes.VOTE, body)
 
     def upgrades(self) -> service_upgrades.Upgrades:
         return self.call(routes.UPGRADES)
@@ -266,33 +247,6 @@ class NodeClient(HttpClient):
     def explain(self, agent: str, snapshots: int = 10) -> service_views.Explanation:
         params = {"agent": agent, "snapshots": snapshots}
         return self.call(routes.EXPLAIN_REPUTATION, **params)
-
-    def find_cards(
-        self,
-        capability: str | None = None,
-        *,
-        score_min: int = 0,
-        bond_min: int = 0,
-        price_max: int | None = None,
-        limit: int = 100,
-    ) -> service_views.Cards:
-        params = {
-            "capability": capability,
-            "score_min": score_min,
-            "bond_min": bond_min,
-            "price_max": price_max,
-            "limit": limit,
-        }
-        return self.call(routes.FIND_CARDS, **params)
-
-    def card(self, agent: str) -> service_views.Card:
-        return self.call(routes.CARD, agent=agent)
-
-    def stake_facts(
-        self, account: str, limit: int = 20, cursor: str | None = None
-    ) -> service_views.StakeFacts:
-        params = {"account": account, "limit": limit, "cursor": cursor}
-        return self.call(routes.STAKE_FACTS, **params)
 
     def capabilities(self) -> Capabilities:
         return self.call_pages(routes.CAPABILITIES, "capabilities")

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 
 from identity.keys import PrivateKey
+from node.features.extras.market import routes as market_routes
 from protocols import evidence
 from tests.features.evidence.test_on_nodes import make_votes
 from tests.system.network import BOND, FREE, Network, RealNode, wait_until
@@ -45,12 +46,18 @@ def play(network: Network, liar: PrivateKey) -> Scene:
     flags = ["--initial", "10", "--low", "10", "--high", "50", "--step", "10", "--pool", "1000"]
     flags += ["--deposit", "100", "--term", "3600s", "--bid-for", "6s", "--reveal-for", "3s"]
     opened = do(first, "variable", "open", "rate", *flags)
-    wait_until(lambda: second.client.market.variable("rate"), "the variable at the holder")
+    wait_until(
+        lambda: second.client.call(market_routes.VARIABLE, name="rate"),
+        "the variable at the holder",
+    )
     second.client.auctions.bid(opened["auction"], 30)
     sold = sell(first, [second, third, fourth])
     english = bid_openly(first, [second, third])
     wait_until(
-        lambda: second.client.market.variable("rate").summary.holder == second.peer_id, "a holder"
+        lambda: (
+            second.client.call(market_routes.VARIABLE, name="rate").summary.holder == second.peer_id
+        ),
+        "a holder",
     )
     do(second, "variable", "set", "rate", "20")
     wait_until(lambda: first.client.task(task).state == "settled", "a settled task", SECONDS)

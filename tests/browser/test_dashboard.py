@@ -9,6 +9,7 @@ from math import dist
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
+from node.features.extras.market import routes as market_routes
 from tests.browser.pages import DESK, PHONE, SEARCHED, VIEWS, go, read_figure, shoot, show
 from tests.system.network import wait_until
 
@@ -104,7 +105,7 @@ def test_the_market_shows_prices_variables_and_both_kinds_of_auctions(network, s
     page = open_page()
     show(page, "Market")
     text = page.locator("main").inner_text()
-    (price,) = network.nodes[0].client.market.prices().prices
+    (price,) = network.nodes[0].client.call_pages(market_routes.PRICES, "prices").prices
     row = page.get_by_role("region", name="What is offered").locator("tbody tr")
     assert row.locator("td").nth(1).inner_text() == str(price.price)
     for wanted in ("gpu-hour", "desk", "rate"):

@@ -7,6 +7,7 @@ import pytest
 
 from econode import connect
 from econode.formats.pack_format import encode_items
+from node.features.extras.cells import routes as cell_routes
 from tests.browser.pages import go, read_figure, shoot, show
 from tests.browser.scene import do
 from tests.system.network import ROOT, econode, wait_until
@@ -97,7 +98,7 @@ def test_auctions_and_their_bids(network, scene, open_page, tmp_path):
 @pytest.mark.full
 def test_an_account(network, scene, open_page, tmp_path):
     node = network.nodes[0]
-    node.client.cells.write("limits/speed", b"80 <b>")
+    node.client.call(cell_routes.WRITE, b"80 <b>", name="limits/speed", lasts_ms=0)
     page = open_page()
     go(page, f"account/{node.peer_id}")
     assert (

@@ -3,6 +3,7 @@
 import httpx
 
 from identity import keys
+from node.routes import core as core_routes
 
 OTHER = keys.compute_peer_id(keys.PrivateKey(bytes([7]) * 32).public)
 
@@ -13,7 +14,7 @@ class Holder:
     def __init__(self, node, name, may="trade", limit=None, period="day"):
         period = None if limit is None else period
         self.node, self.name = node, name
-        self.secret = node.client.tokens.make(name, may, limit, period).secret
+        self.secret = node.client.make_token(name, may, limit, period).secret
 
     @property
     def options(self):
@@ -31,6 +32,8 @@ class Holder:
     def read(self):
         """(spent, reserved)"""
         (found,) = [
-            each for each in self.node.client.tokens.list().tokens if each.name == self.name
+            each
+            for each in self.node.client.call_pages(core_routes.TOKENS, "tokens").tokens
+            if each.name == self.name
         ]
         return found.spent, found.reserved

@@ -3,6 +3,7 @@
 import pytest
 
 from identity.keys import compute_peer_id
+from node.features.extras.market import routes as market_routes
 from tests.system.conftest import INSIDER
 from tests.system.network import wait_until
 from tests.system.test_telemetry import find, read_metrics
@@ -16,7 +17,7 @@ def test_a_member_that_nobody_runs_is_named_and_nobody_else(village):
     node, other = village.nodes[:2]
     for _ in range(BATCHES):
         node.client.transfer(other.peer_id, 1)
-    found = wait_until(lambda: node.client.market.anomalies(), "a first look")
+    found = wait_until(lambda: node.client.call(market_routes.ANOMALIES), "a first look")
     absent = [each for each in found.anomalies if each.kind == "seldom_votes"]
     named = {subject for each in absent for subject in each.subjects}
     assert compute_peer_id(INSIDER.public) in named

@@ -5,6 +5,7 @@ import json
 
 import pytest
 
+from node.features.extras.market import routes as market_routes
 from node.home.config import Capability
 from tests.system.network import FREE, read_place, wait_until
 from tests.system.trading import do, list_awards, make_traders, open_auction, run, wait_known
@@ -121,7 +122,9 @@ def network(tmp_path_factory):
         )
         flags = ("--initial", "3", "--high", "9", "--bid-for", "1h", "--reveal-for", "1h")
         do(network.nodes[0], "variable", "open", "rate", *flags)
-        wait_until(lambda: network.nodes[1].client.market.variable("rate"), "a variable")
+        wait_until(
+            lambda: network.nodes[1].client.call(market_routes.VARIABLE, name="rate"), "a variable"
+        )
         network.wait_equal()
         yield network
     finally:
@@ -164,7 +167,7 @@ def test_who_may_not_speak(network, tmp_path):
     )
     for node in (listed, stranger):
         wait_known(node, auction)
-    right = opener.client.market.variable("rate").summary.auction
+    right = opener.client.call(market_routes.VARIABLE, name="rate").summary.auction
     network.wait_equal()
     before = [read_place(node) for node in network.nodes]
     bid = ("auction", "bid", auction)

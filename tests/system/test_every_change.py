@@ -19,6 +19,9 @@ from econode.machine.syncing import write_atomic
 from identity.keys import PrivateKey, compute_peer_id
 from node.api.server import describe_api
 from node.feature import load_features
+from node.features.extras.actors import routes as actor_routes
+from node.features.extras.market import routes as market_routes
+from node.features.joining.invitations import routes as invitation_routes
 from node.home.config import Capability
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
@@ -97,8 +100,8 @@ def pay(w: Walk) -> None:
     order = {"credits": 100, "duration_ms": HOUR_MS}
     made = w.ask("POST /v1/invitations", order, w.count("/v1/invitations", "invitations"))
     w.ask("DELETE /v1/invitations/{id}", b"", "paid", at=made["id"])
-    own = w.me.client.invitations.make(100, HOUR_MS, machines=1)
-    w.me.client.invitations.take_back(own.invitation.id)
+    own = w.me.client.make_invitation(100, HOUR_MS, machines=1)
+    w.me.client.call(invitation_routes.TAKE_BACK, id=own.invitation.id)
     w.ask("PUT /v1/machines/{peer}", at=w.me.peer_id)
     w.ask("DELETE /v1/machines/{peer}", b"", w.count("/v1/machines", "removed"), at=w.me.peer_id)
 
@@ -187,13 +190,13 @@ def admit(w: Walk) -> None:
 
 def act(w: Walk) -> None:
     def read_count():
-        return w.me.client.actors.read("probe").state.get("count", 0)
+        return w.me.client.call(actor_routes.READ, actor="probe").state.get("count", 0)
 
     allowed = {"owner": w.me.peer_id, "is_willing": True}
     w.ask(
         "POST /v1/actors/owners",
         allowed,
-        lambda: len(w.other.client.actors.list().hosts_for),
+        lambda: len(w.other.client.call_pages(actor_routes.LIST, "deployments").hosts_for),
         node=w.other,
     )
     w.network.wait_equal()
@@ -204,11 +207,11 @@ def act(w: Walk) -> None:
     message = {"actor": "probe", "method": "add", "arguments": [1]}
     w.ask("POST /v1/actors/call", message, read_count)
     w.ask("POST /v1/actors/send", message, read_count)
-    first = w.me.client.actors.read("probe").holder
+    first = w.me.client.call(actor_routes.READ, actor="probe").holder
     w.ask(
         "POST /v1/actors/move",
         {"actor": "probe"},
-        lambda: w.me.client.actors.read("probe").holder != first,
+        lambda: w.me.client.call(actor_routes.READ, actor="probe").holder != first,
     )
     w.network.wait_equal()
     payment = {"actor": f"probe/{w.text(128)}@{w.me.peer_id}", "amount": 5}
@@ -368,7 +371,9 @@ def steer(w: Walk) -> None:
     terms |= {"cap": 50, "deposit": 10, "changes_max": 5}
     w.ask("POST /v1/variables", terms, "variable_opened")
     w.network.wait_equal()
-    w.other.client.auctions.bid(w.other.client.market.variable("rate").summary.auction, 30)
+    w.other.client.auctions.bid(
+        w.other.client.call(market_routes.VARIABLE, name="rate").summary.auction, 30
+    )
     wait_for("term")
     w.ask(
         "POST /v1/variables/value", {"value": choices[1]}, "variable_set", node=w.other, name="rate"

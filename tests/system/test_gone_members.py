@@ -5,6 +5,8 @@ import shutil
 import pytest
 
 from identity.keys import PrivateKey, compute_peer_id
+from node.routes import core as core_routes
+from node.schemas.members import Vote
 from tests.system.days import DAY_S, let_agreed_time_follow, set_clocks
 from tests.system.network import BOND, FREE, Network, RealNode, read_place, wait_until
 
@@ -44,7 +46,10 @@ def test_a_committee_outlives_one_home_after_another(village, newcomer, heir):
     wait_until(lambda: first.client.status().n == 5, "five members")
 
     for voter in members[1:]:
-        assert voter.client.vote_member(lost, None).fact["member"] == lost
+        assert (
+            voter.client.call(core_routes.VOTE, Vote(member=lost, successor=None)).fact["member"]
+            == lost
+        )
     assert "3 of 4 votes: remove it" in first.econode("member", "list").out
     done = first.econode("member", "remove", lost)
     assert done.code == 0, done.err

@@ -128,7 +128,7 @@ def test_a_newcomer_behind_a_router_earns_and_becomes_a_member(machines, network
     start(network, machines)
     with inside(machines.names[0]):
         member = network.nodes[0].client
-        line = member.invitations.make(CREDITS, 3_600_000).line
+        line = member.make_invitation(CREDITS, 3_600_000).line
     with inside(machines.names[4]):
         newcomer.run("join", line, "--offer", FILE_STATS.name, "--member")
     with inside(machines.names[0]):

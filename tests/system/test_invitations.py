@@ -6,6 +6,7 @@ import pytest
 
 import econode
 from identity.keys import PrivateKey, compute_peer_id
+from node.features.joining.invitations import routes as invitation_routes
 from node.machine.clock import read_clock_ms
 from protocols.economy.operations.operation import Transfer
 from protocols.invitation import read_line
@@ -30,7 +31,11 @@ def get_account(line):
 
 
 def find(node, id_):
-    return next(each for each in node.client.invitations.list().invitations if each.id == id_)
+    return next(
+        each
+        for each in node.client.call_pages(invitation_routes.LIST, "invitations").invitations
+        if each.id == id_
+    )
 
 
 def test_credits_wait_for_the_newcomer_and_come_back_when_it_is_removed(node):
@@ -65,13 +70,13 @@ def test_a_request_that_is_repeated_pays_once_and_the_line_can_be_shown_again(no
 
 
 def test_what_expired_comes_back_by_itself(node):
-    made = node.client.invitations.make(300, 1_000)
+    made = node.client.make_invitation(300, 1_000)
     wait_until(lambda: find(node, made.invitation.id).state == "returned", "the credits are back")
     assert count_free(node, get_account(made.line)) == 0
 
 
 def test_what_expired_while_the_node_was_away_comes_back(node):
-    made = node.client.invitations.make(300, 1_500)
+    made = node.client.make_invitation(300, 1_500)
     node.kill()
     wait_until(lambda: read_line(made.line).expires_ms < read_clock_ms(), "it expires")
     node.start_alone()
@@ -79,10 +84,10 @@ def test_what_expired_while_the_node_was_away_comes_back(node):
 
 
 def test_credits_that_are_not_there_leave_no_invitation(node):
-    before = node.client.invitations.list()
+    before = node.client.call_pages(invitation_routes.LIST, "invitations")
     done = node.econode("invite", "--credits", "1000000000", "--json")
     assert done.document["error"]["type"].endswith("insufficient-credits")
-    assert node.client.invitations.list() == before
+    assert node.client.call_pages(invitation_routes.LIST, "invitations") == before
 
 
 def test_the_genesis_is_kept_under_the_id_of_the_network(node):
@@ -93,7 +98,7 @@ def test_the_genesis_is_kept_under_the_id_of_the_network(node):
 def test_a_newcomer_is_told_whom_to_call_and_takes_the_credits(network):
     inviting, other = network.nodes[:2]
     wait_until(lambda: inviting.client.status().dialable, "a peer has dialled the inviter")
-    made = inviting.client.invitations.make(300, HOUR_MS)
+    made = inviting.client.make_invitation(300, HOUR_MS)
     invitation = read_line(made.line)
     contacts = {compute_peer_id(each.peer): each.address for each in invitation.contacts}
     assert next(iter(contacts)) == inviting.peer_id
@@ -105,7 +110,7 @@ def test_a_newcomer_is_told_whom_to_call_and_takes_the_credits(network):
     signer = Submitter(network.genesis.make_committee(), PrivateKey(invitation.seed), 1)
     other.client.submit_operation(signer.sign(Transfer(newcomer, 299)).data)
     wait_until(lambda: find(inviting, made.invitation.id).state == "used", "it is used")
-    assert inviting.client.invitations.take_back(made.invitation.id).returned == 0
+    assert inviting.client.call(invitation_routes.TAKE_BACK, id=made.invitation.id).returned == 0
     assert count_free(inviting, compute_peer_id(newcomer)) == 299
 
 
@@ -120,4 +125,4 @@ def test_a_damaged_file_is_named_and_the_node_lives(node):
     assert done.document["error"]["where"] == str(path)
     assert str(path) in str(node.client.status().alarms)
     path.write_bytes(good)
-    assert node.client.invitations.list().invitations
+    assert node.client.call_pages(invitation_routes.LIST, "invitations").invitations

@@ -14,6 +14,7 @@ from mcp.client.stdio import stdio_client
 import econode
 from econode.gateways.mcp_access import connect_agent, connect_home
 from econode.gateways.mcp_server import make_server
+from node.routes import core as core_routes
 from node.schemas.tokens import KEPT_NAME
 from tests.system.network import Network, make_environment
 from tests.system.test_mcp import call
@@ -43,9 +44,9 @@ def connect(request, node, space):
     if request.param == "kept":
         yield partial(connect_home, node.home.path)
         return
-    made = node.client.tokens.make(secrets.token_hex(4), request.param, spaces=(space,))
+    made = node.client.make_token(secrets.token_hex(4), request.param, spaces=(space,))
     yield partial(connect_agent, node.home.path, made.secret)
-    node.client.tokens.revoke(made.token.name)
+    node.client.call(core_routes.REVOKE_TOKEN, name=made.token.name)
 
 
 async def refuse(client, tool, **arguments):
@@ -118,12 +119,12 @@ async def test_the_kept_token_opens_private_only_after_the_named_command(node, o
         obey(node, await refuse(agent, "recent", space="private"))
         assert (await call(agent, "recent"))["searched"] == ["private"]
         assert len((await call(agent, "recall", question="axolotl"))["notes"]) == 2
-    node.client.tokens.set_kept(None, None, (), allow=False)
+    node.client.set_kept_token(None, None, (), allow=False)
 
 
 @pytest.mark.full
 async def test_the_kept_tokens_refusals_name_the_commands_that_end_them(node):
-    node.client.tokens.set_kept(1, "day", (), allow=False)
+    node.client.set_kept_token(1, "day", (), allow=False)
     async with Client(make_server(partial(connect_home, node.home.path))) as agent:
         obey(node, await refuse(agent, "delegate", **WORK))
         task = (await call(agent, "delegate", **WORK))["task"]
@@ -131,7 +132,7 @@ async def test_the_kept_tokens_refusals_name_the_commands_that_end_them(node):
         assert node.econode("token", "mcp", "--spend", "50000/day").code != 0
         obey(node, await refuse(agent, "task_state", task=task))
         await call(agent, "task_state", task=task)
-    node.client.tokens.set_kept(50_000, "day", (), allow=False)
+    node.client.set_kept_token(50_000, "day", (), allow=False)
 
 
 @pytest.mark.full

@@ -8,6 +8,7 @@ import pytest
 
 import econode
 from node.client.unanswered import Unanswered
+from node.features.extras.actors import routes as actor_routes
 from node.features.extras.actors.schemas import ActorOrder
 from tests.system.holder import Holder
 from tests.system.network import ROOT, RealNode, wait_until
@@ -44,7 +45,7 @@ def test_tokens_hooks_an_invitation_a_graph_and_an_actor_go_on(own_network, rece
     old, (url, got) = own_network.nodes[3], receiver
     holder, token = Holder(old, "shop", limit=100), old.home.load_token()
     assert holder.pay(9).is_success
-    old.client.actors.deploy(ActorOrder("probe", PROBE))
+    old.client.call(actor_routes.DEPLOY, ActorOrder("probe", PROBE))
     with Unanswered(old.home.path).take("a" * 64) as unanswered:
         pass
     with econode.connect(old.home.path) as node:

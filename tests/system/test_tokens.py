@@ -14,8 +14,10 @@ import trio
 import econode
 from econode.machine.syncing import write_atomic
 from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.cells import routes as cell_routes
 from node.machine.clock import CLOCK_FILE_VARIABLE
 from node.problem import Problem
+from node.routes import core as core_routes
 from node.schemas.tasks import TaskRequest
 from tests.system.conftest import DURATION_MS
 from tests.system.holder import OTHER, Holder
@@ -212,7 +214,7 @@ def test_a_task_costs_what_was_paid_for_it(village):
         paid += sum(m["amount"] * ((m["source"] == me) - (m["target"] == me)) for m in moves)
     assert holder.read() == (paid, 0)
     assert FEE < paid < spent + reserved
-    node.client.tokens.revoke("counter")
+    node.client.call(core_routes.REVOKE_TOKEN, name="counter")
 
 
 def test_bids_put_aside_what_they_lock_until_others_have_won(village):
@@ -242,7 +244,7 @@ def test_bids_put_aside_what_they_lock_until_others_have_won(village):
     assert watcher.ask("GET", f"/v1/auctions/{other}").json()["own"] == []
     wait_until(lambda: holder.read() == (15 + 3 * FEE, 0), "what the winner pays")
     for name in ("bidder", "watcher"):
-        node.tokens.revoke(name)
+        node.call(core_routes.REVOKE_TOKEN, name=name)
 
 
 def test_a_lock_costs_its_fees_and_its_deposit_counts_only_while_it_is_held(alone):
@@ -261,14 +263,14 @@ def test_a_cell_counts_as_much_as_it_locks(alone):
     for size, locked in ((10, 266), (100, 356), (10, 266), (100, 356)):
         assert holder.ask("PUT", "/v1/cells/value?name=notes", content=bytes(size)).is_success
         wait_until(lambda locked=locked: holder.read()[1] == locked, f"{locked} are reserved")
-    alone.client.cells.delete("notes")
+    alone.client.call(cell_routes.DELETE, name="notes")
     wait_until(lambda: holder.read() == (4 * FEE, 0), "the deposit is free")
 
 
 @pytest.mark.parametrize("may", ["trade", "operate"])
 def test_no_token_changes_a_name_or_gives_up_prepaid_calls(alone, may):
     holder = Holder(alone, f"namer-{may}", may)
-    alone.client.cells.write("names/alice", OTHER.encode())
+    alone.client.call(cell_routes.WRITE, OTHER.encode(), name="names/alice", lasts_ms=0)
     for method, name in (
         ("PUT", "names/alice"),
         ("DELETE", "names/alice"),

@@ -16,6 +16,7 @@ from identity import schema
 from identity.certificate import Certificate
 from identity.keys import parse_peer_id
 from node.home.config import Capability
+from node.routes import core as core_routes
 from tests.system.conftest import PATIENT
 from tests.system.network import ROOT, Network, make_environment, wait_until
 
@@ -99,7 +100,8 @@ def test_agents_are_found_by_what_they_offer_ask_and_are_worth(market):
     asked = market.nodes[1]
 
     def find(**filters):
-        return [card.peer_id for card in asked.client.find_cards("count", **filters).cards]
+        found = asked.client.call(core_routes.FIND_CARDS, capability="count", **filters)
+        return [card.peer_id for card in found.cards]
 
     by_price = [market.nodes[index].peer_id for index in (1, 2, 0, 3)]
     wait_until(lambda: find() == by_price, "four cards, the cheapest of equal scores first")

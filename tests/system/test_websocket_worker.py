@@ -42,7 +42,7 @@ def proxied(tmp_path_factory):
 def test_a_worker_joins_and_works_through_nginx(proxied, newcomer, tmp_path):
     member = proxied.nodes[0].client
     newcomer.environment = proxied.nodes[0].environment
-    line = member.invitations.make(50_000, 3_600_000).line
+    line = member.make_invitation(50_000, 3_600_000).line
     newcomer.run("join", line, "--listen", "/ip4/127.0.0.1/tcp/0")
     wait_until(lambda: newcomer.count_connected() == 4, f"{newcomer.log_path}", 90)
     assert newcomer.econode("stake", "bond", 20_000).code == 0

@@ -26,7 +26,8 @@ from devnet.bench.report import Recorder, Report
 from devnet.bench.trading.auctions import open_village, read_cpu_ms, wait_connected
 from econode.actor import ActorRef
 from node.client.client import NodeClient
-from node.features.extras.actors.schemas import ActorOrder
+from node.features.extras.actors import routes as actor_routes
+from node.features.extras.actors.schemas import ActorConsent, ActorMove, ActorOrder
 from node.home.folder import Home
 from node.problem import Problem
 
@@ -117,13 +118,13 @@ def _deploy(clients: Sequence[NodeClient]) -> None:
     peers = [client.info.peer_id for client in clients]
     source = Path(programs.__file__).read_text()
     for client in clients[1:]:
-        client.actors.consent(peers[0])
-    actors = clients[0].actors
-    actors.deploy(ActorOrder("caller", source, class_name="Caller"))
+        client.call(actor_routes.CONSENT, ActorConsent(peers[0], True))
+    owner = clients[0]
+    owner.call(actor_routes.DEPLOY, ActorOrder("caller", source, class_name="Caller"))
     for name, numbers in HOSTS.items():
         hosts = tuple(peers[number] for number in numbers)
-        actors.deploy(ActorOrder(name, source, class_name="Counter", hosts=hosts))
-        actors.move(name, hosts[0])
+        owner.call(actor_routes.DEPLOY, ActorOrder(name, source, class_name="Counter", hosts=hosts))
+        owner.call(actor_routes.MOVE, ActorMove(name, hosts[0]))
 
 
 def find_ray_obstacle() -> str:

@@ -125,7 +125,7 @@ def make_token(
     wants_model = model or (agent and AGENTS[agent].needs_model)
     chosen = _choose_model(home, model) if wants_model else None
     with open_client(home) as client:
-        created = client.tokens.make(name, may, limit, period, duration_ms, spaces, origins)
+        created = client.make_token(name, may, limit, period, duration_ms, spaces, origins)
         info = client.info
     if agent:
         _show_settings(agent, created, chosen, info, json)
@@ -200,8 +200,10 @@ def list_tokens(home: HomeOption = None, json: JsonOption = False) -> None:
     Example:
       econode token list
     """
+    from node.routes import core as core_routes
+
     with open_client(home) as client:
-        listing = client.tokens.list()
+        listing = client.call_pages(core_routes.TOKENS, "tokens")
     head = ("name", "may", "limit", "spent", "reserved", "expires", "last used", "runs code")
     rows = [
         (
@@ -235,8 +237,10 @@ def revoke(name: NameArgument, home: HomeOption = None, json: JsonOption = False
     Example:
       econode token revoke shop
     """
+    from node.routes import core as core_routes
+
     with open_client(home) as client:
-        revoked = client.tokens.revoke(name)
+        revoked = client.call(core_routes.REVOKE_TOKEN, name=name)
     show(revoked, json, lambda: render_pairs([("revoked", revoked.name)]))
 
 
@@ -267,14 +271,17 @@ def change_kept_token(
       econode token mcp --spend 100000/day
       econode token mcp --private
     """
+    from node.routes import core as core_routes
+
     limit, period = (None, None) if spend is None else _parse_spending_limit(spend)
     with open_client(home) as client:
-        token = next((token for token in client.tokens.list().tokens if token.kept), None)
+        tokens = client.call_pages(core_routes.TOKENS, "tokens").tokens
+        token = next((token for token in tokens if token.kept), None)
         if token is None or allow or limit or private is not None:
             if private is None:
                 private = bool(token and token.spaces)
             spaces = ("private",) if private else ()
-            token = client.tokens.set_kept(limit, period, spaces, allow).token
+            token = client.set_kept_token(limit, period, spaces, allow).token
     show(token, json, lambda: render_pairs([*_describe(token), ("spent", str(token.spent))]))
 
 

@@ -191,8 +191,11 @@ def reopen(
     Example:
       econode committee reopen work
     """
+    from node.features.ledger.crossings import routes as crossing_routes
+    from node.features.ledger.crossings.schemas import ReopenRequest
+
     with open_client(home, committee) as client:
-        result = client.reopen_border(name)
+        result = client.call(crossing_routes.REOPEN, ReopenRequest(neighbour=name))
     pairs = [
         (
             f"{bridge.committee} takes from {bridge.neighbour}",

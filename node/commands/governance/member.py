@@ -265,6 +265,7 @@ def leave(
     """
     from node.commands.peers.machines import hand_over
     from node.problem import Problem
+    from node.routes import core as core_routes
 
     with open_client(home, committee) as client:
         if to is not None:
@@ -272,7 +273,7 @@ def leave(
             return
         _confirm_shrinking(client.members(), client.info.peer_id, yes)
         try:
-            result = client.leave_committee()
+            result = client.call(core_routes.LEAVE)
         except Problem as problem:
             if problem.type != "request-withdrawn":
                 raise
@@ -370,7 +371,10 @@ def keep(
 def _vote(
     member: str, successor: str | None, committee: str, home: Path | None, json: bool
 ) -> None:
+    from node.routes import core as core_routes
+    from node.schemas.members import Vote
+
     with open_client(home, committee) as client:
-        result = client.vote_member(member, successor)
+        result = client.call(core_routes.VOTE, Vote(member=member, successor=successor))
     show(result, json, lambda: render_pairs([("voted at position", result.position)]))
     hint("see `econode member list`", json)

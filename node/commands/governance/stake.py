@@ -87,13 +87,17 @@ def show_stake(
     """
     import msgspec
 
+    from node.routes import core as routes
+
     if certificates and account is None:
         raise typer.BadParameter("--certificates needs a PEERID: the account to prove")
     with open_client(home, committee) as client:
         account = None if account is None else resolve_peer(client, account)
         stake = client.stake(account)
         crossing = client.crossings()
-        facts = client.stake_facts(account, limit, cursor) if certificates and account else None
+        facts = None
+        if certificates and account:
+            facts = client.call(routes.STAKE_FACTS, account=account, limit=limit, cursor=cursor)
     head = ("account", "free", "bonded", "leaving", "locked", "escrow")
     rows = [
         (
@@ -344,8 +348,11 @@ def unbond(
     Example:
       econode stake unbond 1000
     """
+    from node.routes import core as routes
+    from node.schemas.credits import Bond
+
     with open_client(home, committee) as client:
-        executed = client.unbond(amount)
+        executed = client.call(routes.UNBOND, Bond(amount=amount))
     due_s = executed.fact["due_ms"] // 1000
     due = datetime.fromtimestamp(due_s, UTC).isoformat()
     pairs = [("on its way out", amount), ("free from", due), ("position", executed.position)]

@@ -61,11 +61,13 @@ def find(
     Example:
       econode directory find --capability word-count --min-score 500000
     """
+    from node.routes import core as routes
     from node.schemas.needs import format_resources
 
     with open_client(home, committee) as client:
-        page = client.find_cards(
-            capability,
+        page = client.call(
+            routes.FIND_CARDS,
+            capability=capability,
             score_min=min_score,
             bond_min=min_stake,
             price_max=max_price,
@@ -106,8 +108,10 @@ def show_card(
     Example:
       econode directory show 12D3KooW…
     """
+    from node.routes import core as routes
+
     with open_client(home, committee) as client:
-        card = client.card(resolve_peer(client, agent))
+        card = client.call(routes.CARD, agent=resolve_peer(client, agent))
     show(card, json, lambda: _render(card))
 
 

@@ -229,11 +229,12 @@ def dashboard(
     Example:
       econode dashboard --open
     """
-    from node.client.client import not_running
+    from node.client.http import not_running
     from node.machine.browser import open_privately
+    from node.routes import core as routes
 
     with open_client(home) as client:
-        client.health()
+        client.call(routes.HEALTH)
     node_home = open_home(home)
     url = node_home.find_dashboard()
     if url is None:

@@ -11,7 +11,9 @@ from http.server import BaseHTTPRequestHandler, HTTPServer
 import pytest
 
 import econode
-from node.features.extras.actors.schemas import ActorOrder
+from node.features.extras.actors import routes as actor_routes
+from node.features.extras.actors.schemas import ActorMove, ActorOrder, ActorPayment, ActorStop
+from node.features.extras.cells import routes as cell_routes
 from node.problem import Problem
 from tests.system.network import ROOT, Network, wait_until
 
@@ -44,13 +46,15 @@ def node(town):
 
 def deploy(town, name, source=None, hosts=None, **terms):
     named = hosts and tuple(host.peer_id for host in hosts)
-    done = town.owner.client.actors.deploy(ActorOrder(name, source, hosts=named, **terms))
+    done = town.owner.client.call(
+        actor_routes.DEPLOY, ActorOrder(name, source, hosts=named, **terms)
+    )
     town.wait_equal()
     return done
 
 
 def read(town, actor):
-    return town.owner.client.actors.read(actor)
+    return town.owner.client.call(actor_routes.READ, actor=actor)
 
 
 def find_holder(town, actor):
@@ -60,7 +64,11 @@ def find_holder(town, actor):
 
 def wait_copied(town, name="probe"):
     def is_copied():
-        (found,) = [x for x in town.owner.client.actors.list().deployments if x.name == name]
+        (found,) = [
+            x
+            for x in town.owner.client.call_pages(actor_routes.LIST, "deployments").deployments
+            if x.name == name
+        ]
         return all(group.copies == found.hosts for group in found.groups)
 
     wait_until(is_copied, "all hosts keep up")
@@ -163,7 +171,7 @@ def test_an_upgrade_migrates_the_state_or_keeps_the_old_program(town, node):
 def test_others_need_the_owners_leave_and_pay_in_advance(town):
     guest, owner = town.hosts[0], town.owner
     deploy(town, "shop", PROBE)
-    guest.client.cells.write("names/alice", owner.peer_id.encode())
+    guest.client.call(cell_routes.WRITE, owner.peer_id.encode(), name="names/alice", lasts_ms=0)
     with econode.connect(guest.home.path) as node:
         shop = node.actor("shop@alice")
         with pytest.raises(econode.Refused, match="as a caller"):
@@ -180,9 +188,11 @@ def test_others_need_the_owners_leave_and_pay_in_advance(town):
                 node.set_cell(name, "1000")
     assert "as a reader" in guest.econode("actor", "show", "shop@alice").err
     deploy(town, "shop", readers=(guest.peer_id,))
-    assert guest.client.actors.read("shop@alice").state["count"] == 1
+    assert guest.client.call(actor_routes.READ, actor="shop@alice").state["count"] == 1
     with pytest.raises(Problem, match="has not agreed"):
-        guest.client.actors.deploy(ActorOrder("squatter", PROBE, hosts=(owner.peer_id,)))
+        guest.client.call(
+            actor_routes.DEPLOY, ActorOrder("squatter", PROBE, hosts=(owner.peer_id,))
+        )
     assert owner.verify()["valid"]
 
 
@@ -192,7 +202,7 @@ def test_each_payment_buys_its_calls_once_whatever_is_deleted(town):
 
     def count_calls(amount):
         if amount:
-            guest.client.actors.pay(address, amount)
+            guest.client.call(actor_routes.PAY, ActorPayment(address, amount))
         town.wait_equal()
         for done in range(100):
             try:
@@ -207,9 +217,9 @@ def test_each_payment_buys_its_calls_once_whatever_is_deleted(town):
         assert count_calls(15) == 3
         for cell in node.ask("GET", "/v1/cells")["cells"]:
             if cell["name"].startswith("prepaid/") and cell["name"] not in before:
-                guest.client.cells.delete(cell["name"])
+                guest.client.call(cell_routes.DELETE, name=cell["name"])
         assert count_calls(10) == 2
-        town.owner.client.actors.stop("kiosk", True)
+        town.owner.client.call(actor_routes.STOP, ActorStop("kiosk", True))
         deploy(town, "kiosk", PROBE, callers=(guest.peer_id,), price=5)
         assert (count_calls(0), count_calls(5)) == (0, 1)
 
@@ -278,7 +288,9 @@ def test_ten_thousand_calls_while_hosts_are_killed_and_the_actor_moves(town):
     def move():
         while not ended.wait(7):
             with suppress(Problem):  # its new host was killed meanwhile
-                moves.append(town.owner.client.actors.move("probe/busy"))
+                moves.append(
+                    town.owner.client.call(actor_routes.MOVE, ActorMove("probe/busy", None))
+                )
 
     with ThreadPoolExecutor(10) as pool:
         troubles = [pool.submit(kill), pool.submit(move)]

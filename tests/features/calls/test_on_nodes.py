@@ -100,7 +100,7 @@ def test_the_size_of_an_input_is_paid(buyer):
 
 def test_a_revoked_token_cannot_use_its_open_socket(network):
     node = network.nodes[0]
-    secret = node.client.tokens.make("caller", "trade", 1_000, None, None).secret
+    secret = node.client.make_token("caller", "trade", 1_000, None, None).secret
     with econode.connect(url=node.home.load_info().api_url, token=secret) as caller:
         assert caller.call("echo", "1") == b"1"
         (line,) = caller._caller._transport._lines._lines.values()

@@ -8,6 +8,8 @@ from contextlib import contextmanager
 import pytest
 
 import econode
+from node.features.extras.cells import routes as cell_routes
+from node.features.extras.cells.schemas import CellWriter
 from tests.system.network import ROOT, start_process, wait_until
 
 pytestmark = pytest.mark.full
@@ -18,7 +20,7 @@ def nodes(own_network):
     """Three that may write the cells of the first of them."""
     first, *others = own_network.nodes[1:]
     for other in others:
-        first.client.cells.name_writer(other.peer_id, True)
+        first.client.call(cell_routes.NAME, CellWriter(writer=other.peer_id, may_write=True))
     return first, *others
 
 
@@ -68,7 +70,7 @@ def test_all_count_and_the_sum_is_proven(nodes, tmp_path):
 def test_all_pass_a_barrier_with_one_fence(nodes):
     first, name = nodes[0], f"{nodes[0].peer_id}/gate"
     with start(first, "barrier", name, 3) as leaving:
-        wait_until(lambda: first.client.cells.get("gate").revision, "one waits")
+        wait_until(lambda: first.client.call(cell_routes.GET, name="gate").revision, "one waits")
         leaving.send_signal(signal.SIGTERM)
         assert leaving.wait(30) == 130
     assert "only 1 of 3" in first.econode("barrier", name, 3, "--wait", "0s").err

@@ -12,6 +12,7 @@ from devnet.ledger_files import read_history
 from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
+from node.features.ledger.crossings import routes as crossing_routes
 from node.features.ledger.crossings.schemas import Stage
 from node.home.config import Capability
 from node.ledger.funding_notes import STAGES
@@ -234,7 +235,11 @@ def test_a_halted_committee_stops_no_other_and_a_killed_node_finishes_what_it_be
         for f in e.facts
         if isinstance(f, TaskOpened) and f.requester == sender.key.public
     ]
-    noted = [t for f in sender.client.at("work").fundings().fundings for t in f.tasks]
+    noted = [
+        t
+        for f in sender.client.at("work").call_pages(crossing_routes.FUNDINGS, "fundings").fundings
+        for t in f.tasks
+    ]
     assert sorted(opened) == sorted(noted)
     assert len(set(opened)) == len(opened)
     check_conservation(town)

@@ -13,6 +13,7 @@ import pytest
 
 from devnet.manifest import choose_ports
 from node.features.extras.auctions.schemas import AuctionLot, AuctionOrder
+from node.features.extras.hooks import routes as hook_routes
 from tests.system.holder import OTHER
 from tests.system.network import ROOT, run_alone, wait_until
 
@@ -98,7 +99,9 @@ def drop_certified(events):
 
 def test_every_event_arrives_in_order(node):
     (port,) = choose_ports(1)
-    hook = node.client.hooks.add(f"http://127.0.0.1:{port}/", TOPICS, "shop").hook
+    hook = node.client.call(
+        hook_routes.ADD, {"url": f"http://127.0.0.1:{port}/", "topics": TOPICS, "name": "shop"}
+    ).hook
     act(node, 4)
     wait_until(
         lambda: "hook shop accepts no events" in str(node.client.status().alarms), "an alarm"
@@ -110,7 +113,10 @@ def test_every_event_arrives_in_order(node):
         node.start_alone()
         act(node, 4)
         last = node.client.status().position
-        wait_until(lambda: node.client.hooks.list().hooks[0].position >= last, "all events taken")
+        wait_until(
+            lambda: node.client.call_pages(hook_routes.LIST, "hooks").hooks[0].position >= last,
+            "all events taken",
+        )
         assert node.client.status().alarms == ()
     taken = drop_certified(receiver.taken)
     once = [event for number, event in enumerate(taken) if event not in taken[:number]]
@@ -119,7 +125,7 @@ def test_every_event_arrives_in_order(node):
     assert {name for _, name, _ in once} == {"entry", "auction"}
     log = node.read_log()
     assert (log.count("takes no events: "), log.count("takes events again")) == (1, 1)
-    node.client.hooks.remove("shop")
+    node.client.call(hook_routes.REMOVE, name="shop")
 
 
 def read_amount(example):
@@ -136,7 +142,7 @@ def read_amount(example):
 def test_the_example_prints_events_and_refuses_a_wrong_signature(node):
     (port,) = choose_ports(1)
     url = f"http://127.0.0.1:{port}/"
-    made = node.client.hooks.add(url, ["entries"], "example")
+    made = node.client.call(hook_routes.ADD, {"url": url, "topics": ["entries"], "name": "example"})
     with subprocess.Popen(
         [sys.executable, str(ROOT / "docs" / "examples" / "hook_receiver.py"), str(port)],
         env=os.environ | {"HOOK_SECRET": made.secret},
@@ -159,4 +165,4 @@ def test_the_example_prints_events_and_refuses_a_wrong_signature(node):
                     assert answer.status_code == 401
         finally:
             example.kill()
-    node.client.hooks.remove("example")
+    node.client.call(hook_routes.REMOVE, name="example")

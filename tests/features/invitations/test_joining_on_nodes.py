@@ -77,7 +77,7 @@ def test_an_interrupted_join_goes_on_up_to_a_member(village, newcomer):
 def test_a_newcomer_earns_by_what_it_offers(village, newcomer):
     """The invitation pays the bond, and nobody edits a configuration or orders anything."""
     member = village.nodes[0].client
-    invitation = member.invitations.make(2_000, 3_600_000)
+    invitation = member.make_invitation(2_000, 3_600_000)
     newcomer.run("join", invitation.line, "--listen", ANY_PORT, "--offer", FILE_STATS.name)
     wait_until(lambda: "sells file-stats" in newcomer.read_log(), f"{newcomer.log_path}")
     assert "HTTP Request" not in newcomer.read_log()  # its own questions are no news
@@ -104,7 +104,7 @@ def test_a_newcomer_earns_by_what_it_offers(village, newcomer):
 
 def test_who_cannot_pay_for_a_seat_learns_what_is_missing(village, newcomer):
     rules = village.genesis.parameters
-    invitation = village.nodes[0].client.invitations.make(rules.member_bond_min, 3_600_000)
+    invitation = village.nodes[0].client.make_invitation(rules.member_bond_min, 3_600_000)
     newcomer.run("join", invitation.line, "--listen", ANY_PORT, "--member")
     missing = (
         "2 more credits are needed to become a member; once you have them: econode member join"

@@ -4,6 +4,7 @@ import re
 
 import pytest
 
+from node.features.joining.invitations import routes as invitation_routes
 from node.features.pooling.partners.routes import POOL
 from node.home.config_edits import set_key
 from node.native.fitness import check_fitness
@@ -82,7 +83,10 @@ def test_two_owners_share_after_one_command_each(owners, tmp_path):
     for each in (founder, partner):
         wait_until(lambda each=each: "to invite somebody" in each.read_log(), "no invitation")
         wait_offers(each, "native", "native-accepted")
-    assert [each.state for each in founder.client.invitations.list().invitations] == ["used"]
+    assert [
+        each.state
+        for each in founder.client.call_pages(invitation_routes.LIST, "invitations").invitations
+    ] == ["used"]
     wait_until(lambda: partner.client.status().own.bonded == 8_000, "a bond for 32 workers")
     assert partner.client.status().own.free > 4_990_000
     wait_until(lambda: "with 1 of 1 members' clocks" in partner.econode("doctor").out, "clocks")
@@ -114,7 +118,12 @@ def test_up_prints_no_invitation_that_was_made_for_somebody_else(owners):
     founder = owners[0]
     founder.run("up", "--listen", make_address())
     find_line(founder.read_log)
-    do(founder, "invite", "remove", founder.client.invitations.list().invitations[0].id)
+    do(
+        founder,
+        "invite",
+        "remove",
+        founder.client.call_pages(invitation_routes.LIST, "invitations").invitations[0].id,
+    )
     line = do(founder, "invite")["line"]
     founder.stop()
     founder.run("up")

@@ -52,7 +52,7 @@ def town(tmp_path_factory):
         founder = town.nodes[0]
         invited = founder.econode("invite", "--light", "--credits", 30_000, "--json")
         town.worker.run("join", invited.document["line"], *ANY_PORT)
-        line = founder.client.invitations.make(30_000, 3_600_000).line
+        line = founder.client.make_invitation(30_000, 3_600_000).line
         town.buyer.run("join", line, "--light", *ANY_PORT)
         servings += [_serve(town.nodes[n], folder / f"m{n}", town.gate, 14, *EXACT) for n in (1, 2)]
         _wait_ready(town.worker)
@@ -132,7 +132,10 @@ def test_a_light_node_holds_nothing_of_others_and_asks_for_it(town):
     assert stranger.econode("data", "set", "notes", "pump", "hall 2").code == 0
     read = ("data", "get", "notes", "pump", "--peer", stranger.peer_id)
     wait_until(lambda: "hall 2" in town.worker.econode(*read).out, "the stranger's data")
-    wait_until(lambda: payer.client.card(town.worker.peer_id), "the worker's card at a member")
+    wait_until(
+        lambda: payer.client.call(core.CARD, agent=town.worker.peer_id),
+        "the worker's card at a member",
+    )
 
 
 @pytest.mark.parametrize(
@@ -194,7 +197,7 @@ def test_a_killed_buyer_finds_its_results_after_a_change_of_members(town, newcom
     town.gate.touch()
     founder = town.nodes[0].client
     wait_until(lambda: all(founder.task(x).state == "settled" for x in tasks), "three results")
-    newcomer.run("join", founder.invitations.make(60_000, 3_600_000).line, "--member", *ANY_PORT)
+    newcomer.run("join", founder.make_invitation(60_000, 3_600_000).line, "--member", *ANY_PORT)
     wait_until(lambda: town.worker.client.status().n == 5, f"{newcomer.log_path}", 90)
     town.buyer.start()
     _wait_ready(town.buyer)

@@ -5,6 +5,8 @@ import json
 import msgspec
 import pytest
 
+from node.features.extras.market import routes as market_routes
+from node.features.extras.market.schemas import VariableReport, VariableValue
 from node.home.config import Capability
 from node.problem import Problem
 from tests.system.conftest import PATIENT
@@ -40,13 +42,15 @@ def fail(node, *arguments):
 
 def refused(node, value, kind):
     with pytest.raises(Problem) as caught:
-        node.client.market.set_variable("rate", value)
+        node.client.call(market_routes.SET, VariableValue(value=value), name="rate")
     assert caught.value.type == kind
 
 
 def refused_report(node, objective_ppm, kind):
     with pytest.raises(Problem) as caught:
-        node.client.market.report("rate", objective_ppm)
+        node.client.call(
+            market_routes.REPORT, VariableReport(objective_ppm=objective_ppm), name="rate"
+        )
     assert caught.value.type == kind
 
 
@@ -61,10 +65,16 @@ def test_prices_are_posted_and_the_same_at_every_node(network, tmp_path):
     text = tmp_path / "text"
     text.write_text("what a market asks for")
     do(first, "task", "submit", "--capability", "count", "--input", text, "--budget", "200")
-    wait_until(lambda: first.client.market.prices().prices[0].price, "a posted price")
+    wait_until(
+        lambda: first.client.call_pages(market_routes.PRICES, "prices").prices[0].price,
+        "a posted price",
+    )
 
     def agree():
-        shown = {node.client.market.prices().prices[0] for node in network.nodes}
+        shown = {
+            node.client.call_pages(market_routes.PRICES, "prices").prices[0]
+            for node in network.nodes
+        }
         return shown.pop() if len(shown) == 1 else None
 
     assert wait_until(agree, "one price everywhere").price > 0
@@ -81,31 +91,43 @@ def test_variable_is_opened_won_set_and_rewarded(network):
     flags = ["--initial", "10", "--low", "10", "--high", "50", "--step", "10", "--pool", "1000"]
     flags += ["--deposit", "100", "--term", "20s", "--bid-for", "6s", "--reveal-for", "3s"]
     opened = do(sponsor, "variable", "open", "rate", *flags)
-    wait_until(lambda: holder.client.market.variable("rate"), "the variable at the holder")
+    wait_until(
+        lambda: holder.client.call(market_routes.VARIABLE, name="rate"),
+        "the variable at the holder",
+    )
     holder.client.auctions.bid(opened["auction"], 30)
     wait_until(
-        lambda: holder.client.market.variable("rate").summary.holder == holder.peer_id, "a holder"
+        lambda: (
+            holder.client.call(market_routes.VARIABLE, name="rate").summary.holder == holder.peer_id
+        ),
+        "a holder",
     )
     refused(others[0], "20", "not-the-holder")
     refused(holder, "25", "value-out-of-bounds")
     assert do(holder, "variable", "set", "rate", "20")["value"] == "20"
     refused(holder, "30", "too-many-changes")
     wait_until(
-        lambda: sponsor.client.market.variable("rate").summary.state == "report", "the term's end"
+        lambda: sponsor.client.call(market_routes.VARIABLE, name="rate").summary.state == "report",
+        "the term's end",
     )
-    assert sponsor.client.market.variable(opened["id"][:12]).summary.value == "20"
+    assert sponsor.client.call(market_routes.VARIABLE, name=opened["id"][:12]).summary.value == "20"
     away = others[0]
     assert do(away, "variable", "report", "rate", "800000")["said"] == "sealed"
     away.kill()
     for node in (sponsor, others[1]):
         assert do(node, "variable", "report", "rate", "800000")["said"] == "sealed"
     wait_until(
-        lambda: sponsor.client.market.variable("rate").summary.state == "report_reveal", "seals"
+        lambda: (
+            sponsor.client.call(market_routes.VARIABLE, name="rate").summary.state
+            == "report_reveal"
+        ),
+        "seals",
     )
     refused_report(sponsor, 700_000, "another-report")
     away.start()  # all three are needed: it opens what it sealed before it was killed
     wait_until(
-        lambda: sponsor.client.market.variable("rate").summary.state == "closed", "the last report"
+        lambda: sponsor.client.call(market_routes.VARIABLE, name="rate").summary.state == "closed",
+        "the last report",
     )
     network.wait_linked()
     ended = [

@@ -14,6 +14,7 @@ import pytest
 import econode
 from devnet.live_files import read_files
 from devnet.scripted_model import Script, serving
+from node.routes import core as core_routes
 from protocols.calls.metering import FRAME_TOKENS, TEMPLATE_TOKENS
 from protocols.calls.selling import WINDOW_MIN
 from tests.features.offers.test_serve_on_nodes import Serving
@@ -191,7 +192,7 @@ def test_hanging_up_stops_the_model_and_the_bill(network, sell):
 def test_a_limit_holds_over_200_streams_at_once(network, sell):
     server = sell(1, "--jobs", "200", "--token-price", "0/250000", tokens=10, token_ms=300)
     node = network.nodes[0]
-    key = node.client.tokens.make("many", "trade", 400, None, None).secret
+    key = node.client.make_token("many", "trade", 400, None, None).secret
     with connect(node, server.name, key=key) as client, ThreadPoolExecutor(200) as pool:
         body = {"model": server.name, "messages": HELLO, "max_tokens": 10, "stream": True}
         headers, limits = {"authorization": f"Bearer {key}"}, httpx.Limits(max_connections=None)
@@ -205,7 +206,11 @@ def test_a_limit_holds_over_200_streams_at_once(network, sell):
     whole = " ".join((["one", "two", "three"] * 4)[:10])
     assert {"".join(re.findall('"content": ?"(.*?)"', x.text)) for x in served} == {whole}
     assert server.counts.running_max > 32
-    (token,) = [each for each in node.client.tokens.list().tokens if each.name == "many"]
+    (token,) = [
+        each
+        for each in node.client.call_pages(core_routes.TOKENS, "tokens").tokens
+        if each.name == "many"
+    ]
     assert server.counts.requests == len(served)
     assert 390 <= math.ceil(2.5 * len(served)) == token.spent <= 400
     assert token.reserved == 0
@@ -213,7 +218,7 @@ def test_a_limit_holds_over_200_streams_at_once(network, sell):
 
 def test_an_open_answer_is_shortened_to_what_the_token_has_left(network, sell):
     server, node = sell(1, tokens=2_000), network.nodes[0]
-    key = node.client.tokens.make("poor", "trade", 3, None, None).secret
+    key = node.client.make_token("poor", "trade", 3, None, None).secret
     with connect(node, server.name, key=key) as client:
         answer = chat(client, server.name)
     assert answer.choices[0].finish_reason == "length"
@@ -299,7 +304,7 @@ def test_photos_small_contexts_and_servers_without_base64(network, sell):
 @pytest.mark.parametrize("seller", [0, 1])
 def test_revoking_a_token_ends_its_stream(network, sell, seller):
     server, node = sell(seller, tokens=5_000, token_ms=20), network.nodes[0]
-    key = node.client.tokens.make("brief", "trade", 100, None, None).secret
+    key = node.client.make_token("brief", "trade", 100, None, None).secret
     with connect(node, server.name, key=key) as client:
         stream = chat(client, server.name, stream=True)
         assert node.econode("token", "revoke", "brief").code == 0
@@ -386,7 +391,7 @@ def test_a_buyer_that_stops_signing_gets_two_windows(network, sell, tmp_path):
 
 def test_a_prepayment_does_not_crowd_out_its_call(network, sell):
     server, node = sell(1), network.nodes[0]
-    key = node.client.tokens.make("one-credit", "trade", 1, None, None).secret
+    key = node.client.make_token("one-credit", "trade", 1, None, None).secret
     with connect(node, server.name, key=key) as client:
         assert chat(client, server.name, max_tokens=3).usage.completion_tokens == 3
 

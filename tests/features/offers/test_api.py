@@ -6,6 +6,7 @@ import msgspec
 import pytest
 import trio
 
+from node.features.tasks.offers import routes as offer_routes
 from node.features.tasks.offers.schemas import OfferRequest
 from node.problem import Problem
 from node.schemas.answer import KEY_HEADER
@@ -16,13 +17,13 @@ WANTED = OfferRequest(name="words", port=8765, secret="s" * 32, price=5)
 async def test_an_offer_is_made_listed_and_withdrawn(served):
     def use():
         with served.connect() as client:
-            first = client.offers.lend(WANTED)
+            first = client.call(offer_routes.LEND, WANTED)
             assert (first.name, first.price, first.verification) == ("words", 5, "accepted")
-            assert client.offers.lend(WANTED) == first
-            assert client.offers.list().offers == (first,)
-            assert client.offers.withdraw("words") == first
+            assert client.call(offer_routes.LEND, WANTED) == first
+            assert client.call_pages(offer_routes.LIST, "offers").offers == (first,)
+            assert client.call(offer_routes.WITHDRAW, name="words") == first
             with pytest.raises(Problem, match="there is no offer 'other'"):
-                client.offers.withdraw("other")
+                client.call(offer_routes.WITHDRAW, name="other")
 
     await trio.to_thread.run_sync(use)
 
@@ -39,7 +40,7 @@ async def test_renewals_leave_no_notes_on_disk(served, monkeypatch):
     monkeypatch.setattr(served.node.offers, "lend", note)
     with served.connect() as client:
         for _ in range(3):
-            await trio.to_thread.run_sync(client.offers.lend, WANTED)
+            await trio.to_thread.run_sync(client.call, offer_routes.LEND, WANTED)
     assert seen == [WANTED] * 3
     assert not served.node.kept_answers.kept
 

@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from devnet.manifest import choose_ports
+from node.features.tasks.offers import routes as offer_routes
 from node.schemas.tasks import TaskRequest
 from tests.features.offers.test_serve_on_nodes import Serving, list_offered
 from tests.system.dask_cluster import Dask
@@ -65,7 +66,7 @@ def _serve(town, folder, dask, name, *arguments):
 
 def _wait_room(town, name, jobs):
     def is_offered():
-        found = town.nodes[1].client.offers.list().offers
+        found = town.nodes[1].client.call_pages(offer_routes.LIST, "offers").offers
         room = sum(each.jobs for each in found if each.name == name and not each.withdrawn)
         return room == jobs and (name in list_offered(town)) == bool(jobs)
 
@@ -105,7 +106,10 @@ def test_the_room_follows_the_workers_that_pass_the_sample(town, dask, tmp_path)
     first = dask.start_worker(1, "--nanny")
     with _serve(town, tmp_path, dask, "shout", "work:shout") as serving:
         _wait_room(town, "shout", 1)
-        assert town.nodes[1].client.offers.list().offers[0].specification == "Upper case."
+        assert (
+            town.nodes[1].client.call_pages(offer_routes.LIST, "offers").offers[0].specification
+            == "Upper case."
+        )
         for data in (pickle.dumps(_Trap(tmp_path / "unpickled")), os.urandom(12 << 20)):
             assert _wait_result(town, _submit(town, "shout", data)) == data.upper()
         assert not (tmp_path / "unpickled").exists()
@@ -182,7 +186,10 @@ def test_a_lost_scheduler_withdraws_the_offer_and_costs_no_fine(town, dask, tmp_
         serving.wait_for("failed: the Dask cluster failed")
         wait_until(lambda: "okay" not in list_offered(town), "withdrawn")
         wait_until(lambda: not _is_alive(pid), "the worker ends the run")
-        wait_until(lambda: not seller.client.offers.list().offers, f"{task} is given back")
+        wait_until(
+            lambda: not seller.client.call_pages(offer_routes.LIST, "offers").offers,
+            f"{task} is given back",
+        )
         assert not seller.client.status().warnings
         wait_until(lambda: not _read_account(seller).locked, "the deposit is free")
         assert _read_account(seller).free + _FEES_MAX >= before.free

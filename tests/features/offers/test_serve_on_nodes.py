@@ -6,6 +6,8 @@ import signal
 import pytest
 
 from node.agents.offers import LEASE_SECONDS
+from node.features.tasks.offers import routes as offer_routes
+from node.routes import core as core_routes
 from node.schemas.tasks import TaskRequest
 from tests.system.network import (
     ROOT,
@@ -113,7 +115,10 @@ def test_a_function_is_bought_by_another_node(network, folder):
         assert "accepted: the requester decides" in serving.read()
         wait_until(lambda: "count-words" in list_offered(network), "an offer")
         (card,) = wait_until(
-            lambda: network.nodes[0].client.find_cards("count-words").cards, "the seller's card"
+            lambda: (
+                network.nodes[0].client.call(core_routes.FIND_CARDS, capability="count-words").cards
+            ),
+            "the seller's card",
         )
         assert (card.peer_id, card.price_hint) == (seller.peer_id, 5)
         plan = network.nodes[0].econode("task", "plan", "--capability", "count-words")
@@ -131,7 +136,7 @@ def test_a_function_is_bought_by_another_node(network, folder):
         assert serving.end() == 0
         assert "withdrawn" in serving.read()
     wait_until(lambda: "count-words" not in list_offered(network), "a withdrawn offer")
-    assert seller.client.offers.list().offers == ()
+    assert seller.client.call_pages(offer_routes.LIST, "offers").offers == ()
     assert "://node:" not in seller.read_log()
 
 
@@ -168,7 +173,7 @@ def test_what_fails_the_sample_is_never_offered(network, folder):
     with Serving(network.nodes[1], folder, "words:fail") as serving:
         assert serving.process.wait(60) == 1
         assert "ValueError: never ?[31m works (words.py:" in serving.read()
-    assert network.nodes[1].client.offers.list().offers == ()
+    assert network.nodes[1].client.call_pages(offer_routes.LIST, "offers").offers == ()
 
 
 def test_work_under_way_is_finished_after_ctrl_c(network, folder):
@@ -193,7 +198,10 @@ def test_a_node_that_is_started_again_offers_it_again(network, folder):
         serving.wait_for("the node is unreachable")
         seller.start()
         serving.wait_for("offered again\n")
-        wait_until(lambda: seller.client.offers.list().offers[0].committees, "an offer that stands")
+        wait_until(
+            lambda: seller.client.call_pages(offer_routes.LIST, "offers").offers[0].committees,
+            "an offer that stands",
+        )
         assert wait_delivered(network, submit(network, "count-words", b"a b")) == b"2"
         assert serving.end() == 0
 
@@ -202,7 +210,7 @@ def test_a_limit_of_the_program_holds_at_its_node_and_is_shown(network, folder):
     seller, limits = network.nodes[1], ("--limit", "wall_s=1", "--limit", "output_bytes_max=1KiB")
     with Serving(seller, folder, "words:hold", *limits) as serving:
         wait_until(lambda: "hold" in list_offered(network), "an offer")
-        (offer,) = seller.client.offers.list().offers
+        (offer,) = seller.client.call_pages(offer_routes.LIST, "offers").offers
         assert (offer.limits.wall_s, offer.limits.output_bytes_max) == (1, 1024)
         task = submit(network, "hold", bytes(2000))
         serving.wait_for("2000 bytes (limit output_bytes_max = 1024); raise it with --limit")

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from identity.keys import PrivateKey, dump_private_key
+from node.features.joining.invitations import routes as invitation_routes
 from node.home.config_edits import set_key
 from tests.features.invitations.test_up_on_nodes import find_line
 from tests.system.network import RealNode, wait_reached, wait_until
@@ -89,7 +90,7 @@ def test_the_founder_returns_from_its_key_and_a_split_is_ended(pair, tmp_path):
     wait_reached(ann, do(bob, "stake", "transfer", ann.peer_id, 1)["position"])
     assert bob.verify()["valid"]
     assert "reader_failed" not in bob.read_log()
-    assert ann.client.invitations.list().invitations == ()
+    assert ann.client.call_pages(invitation_routes.LIST, "invitations").invitations == ()
 
 
 @pytest.mark.timeout(600)

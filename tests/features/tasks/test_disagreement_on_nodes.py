@@ -4,6 +4,8 @@ import sys
 
 import pytest
 
+from node.features.tasks.offers import routes as offer_routes
+from node.features.tasks.offers.schemas import ReofferRequest
 from node.home.config import Capability
 from node.schemas.tasks import TaskRequest
 from node.work.health import FAILURES_MAX
@@ -105,7 +107,10 @@ def test_from_a_warning_to_a_strike_and_a_ban(network):
     assert (unsure.code, "whole bond" in " ".join(unsure.err.split())) == (1, True)
     assert count_offers(network) == 2
     assert odd.client.stake(odd.peer_id).accounts[0].bonded == BOND
-    wait_until(lambda: odd.client.offers.reoffer("total", risk_bond=True), "an offer")
+    wait_until(
+        lambda: odd.client.call(offer_routes.REOFFER, ReofferRequest(True), name="total"),
+        "an offer",
+    )
     wait_until(lambda: count_offers(network) == 3, "three offers")
     wait_told(odd, "warnings", "costs the bond and the seat")
     assert odd.client.status().alarms == ()

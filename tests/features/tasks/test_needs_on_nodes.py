@@ -3,6 +3,7 @@
 import pytest
 
 import econode
+from node.routes import core as core_routes
 from tests.features.offers.test_serve_on_nodes import Serving
 from tests.system.network import Network, wait_until
 
@@ -33,7 +34,12 @@ def test_tasks_go_to_the_machine_that_fits_and_serves_their_buyer(network, tmp_p
         econode.connect(buyer.home.path) as node,
     ):
         for each in (buyer, stranger):
-            wait_until(lambda x=each: len(x.client.find_cards("echo").cards) == 2, "two offers")
+            wait_until(
+                lambda x=each: (
+                    len(x.client.call(core_routes.FIND_CARDS, capability="echo").cards) == 2
+                ),
+                "two offers",
+            )
         assert "32 GB" in buyer.econode("directory", "find").out
         (offered,) = (x for x in buyer.client.capabilities().capabilities if x.name == "echo")
         assert offered.resources.endswith("labels: eu")

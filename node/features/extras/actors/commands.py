@@ -44,6 +44,7 @@ several nodes, so it survives the loss of one.
 def _read_account(value: str) -> str:
     """Like `read_peer`, but leave the owner's names to the node: cells can hold such names, too."""
     from node.commands.accounts import list_candidates
+    from node.features.extras.cells import routes as cell_routes
     from node.home.known_names import match_accounts
     from node.home.names import is_name
     from protocols.economy.cells.rules import NAMES
@@ -55,7 +56,8 @@ def _read_account(value: str) -> str:
         if not match_accounts(text, list_candidates(text)):
             return text
         with open_client(get_noted_home().path) as client:
-            if any(cell.name == NAMES + text for cell in client.cells.list().cells):
+            cells = client.call_pages(cell_routes.LIST, "cells").cells
+            if any(cell.name == NAMES + text for cell in cells):
                 return text
     return str(read_peer(value))
 
@@ -135,6 +137,7 @@ def deploy(
       econode actor deploy shopping shopping.py
       econode actor deploy shopping --caller anyone --price 2
     """
+    from node.features.extras.actors import routes
     from node.features.extras.actors.schemas import ActorOrder
 
     wanted = ActorOrder(
@@ -147,7 +150,7 @@ def deploy(
         **_read_program(name, program),
     )
     with open_client(home) as client:
-        done = client.actors.deploy(wanted)
+        done = client.call(routes.DEPLOY, wanted)
     show(done, json, lambda: _render(done))
     if len(done.hosts) < 3:
         hint(
@@ -215,8 +218,10 @@ def list_actors(
     Example:
       econode actor list
     """
+    from node.features.extras.actors import routes
+
     with open_client(home) as client:
-        found = client.actors.list(owner)
+        found = client.call_pages(routes.LIST, "deployments", owner=owner)
         me = client.info.peer_id
     rows = [
         (
@@ -288,6 +293,7 @@ def _deliver(
 ) -> Any:
     from secrets import token_hex
 
+    from node.features.extras.actors import routes
     from node.features.extras.actors.schemas import CALL_S_MAX, ActorMessage
 
     seconds = parse_duration(timeout) / 1000
@@ -296,10 +302,11 @@ def _deliver(
         raise typer.BadParameter(
             f"a call to an actor can wait at most {CALL_S_MAX}s", param_hint="--timeout"
         )
+    route = {"call": routes.CALL, "send": routes.SEND}[verb]
     message = ActorMessage(*what, are_words=True, seconds=seconds)
     with open_client(home) as client:
         try:
-            return client.actors.deliver(verb, message, key)
+            return client.post_once(route.path, route.response, message, key)
         except Problem as problem:
             if problem.status in (503, 504):
                 again = repeat_command("--key", key)
@@ -317,10 +324,11 @@ def show_actor(actor: ActorArgument, home: HomeOption = None, json: JsonOption =
     Example:
       econode actor show shopping
     """
+    from node.features.extras.actors import routes
     from node.machine.local_time import tell_clock
 
     with open_client(home) as client:
-        found = client.actors.read(actor)
+        found = client.call(routes.READ, actor=actor)
     pairs = [
         ("runs on", f"{found.holder}, fence {found.fence}"),
         ("program", found.program[:8]),
@@ -340,10 +348,11 @@ def logs(actor: ActorArgument, home: HomeOption = None, json: JsonOption = False
     Example:
       econode actor logs shopping
     """
+    from node.features.extras.actors import routes
     from node.machine.local_time import tell_day
 
     with open_client(home) as client:
-        log = client.actors.read(actor).log
+        log = client.call(routes.READ, actor=actor).log
     lines = [f"{tell_day(line.time_ms)}  {line.text}" for line in log]
     show({"log": log}, json, lambda: lines or ["the actor has printed nothing"])
 
@@ -370,12 +379,14 @@ def move(
       econode actor move shopping
     """
     from node.commands.accounts import list_candidates
+    from node.features.extras.actors import routes
+    from node.features.extras.actors.schemas import ActorMove
     from node.home.known_names import resolve_recipient
 
     with open_client(home) as client:
         folder = open_home(home).path
         host = to and (resolve_recipient(folder, to, lambda: list_candidates(to)) or to)
-        done = client.actors.move(actor, host)
+        done = client.call(routes.MOVE, ActorMove(actor, host))
     show(done, json, lambda: [f"runs on {done.holder}, fence {done.fence}"])
 
 
@@ -394,8 +405,11 @@ def stop(
     Example:
       econode actor stop shopping
     """
+    from node.features.extras.actors import routes
+    from node.features.extras.actors.schemas import ActorStop
+
     with open_client(home) as client:
-        done = client.actors.stop(name, delete)
+        done = client.call(routes.STOP, ActorStop(name, delete))
     show(done, json, lambda: [f"{done.name} is {done.state}"])
 
 
@@ -410,8 +424,11 @@ def allow(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = Fals
     Example:
       econode actor allow 12D3KooW…
     """
+    from node.features.extras.actors import routes
+    from node.features.extras.actors.schemas import ActorConsent
+
     with open_client(home) as client:
-        done = client.actors.consent(owner)
+        done = client.call(routes.CONSENT, ActorConsent(owner, True))
     show(done, json, lambda: [f"{done.owner} may run its code on this machine"])
 
 
@@ -423,8 +440,11 @@ def deny(owner: OwnerArgument, home: HomeOption = None, json: JsonOption = False
     Example:
       econode actor deny 12D3KooW…
     """
+    from node.features.extras.actors import routes
+    from node.features.extras.actors.schemas import ActorConsent
+
     with open_client(home) as client:
-        done = client.actors.consent(owner, False)
+        done = client.call(routes.CONSENT, ActorConsent(owner, False))
     show(done, json, lambda: [f"actors of {done.owner} do not run here"])
 
 
@@ -444,8 +464,11 @@ def pay(
     Example:
       econode actor pay shopping@alice 100
     """
+    from node.features.extras.actors import routes
+    from node.features.extras.actors.schemas import ActorPayment
+
     with open_client(home) as client:
-        done = client.actors.pay(actor, amount)
+        done = client.call(routes.PAY, ActorPayment(actor, amount))
     show(done, json, lambda: [f"paid {amount} for calls of {actor}"])
 
 

@@ -66,8 +66,10 @@ def add_hook(
     Example:
       econode hook add https://shop.example/econode --topic tasks
     """
+    from node.features.extras.hooks import routes
+
     with open_client(home, committee) as client:
-        made = client.hooks.add(url.strip(), topics, name)
+        made = client.call(routes.ADD, {"url": url.strip(), "topics": topics, "name": name})
     hook = made.hook
     pairs = [("name", hook.name), ("url", hook.url), ("topics", ", ".join(hook.topics))]
     show(made, json, lambda: render_pairs([*pairs, ("secret", made.secret)]))
@@ -82,8 +84,10 @@ def list_hooks(home: HomeOption = None, json: JsonOption = False) -> None:
     Example:
       econode hook list
     """
+    from node.features.extras.hooks import routes
+
     with open_client(home) as client:
-        found = client.hooks.list()
+        found = client.call_pages(routes.LIST, "hooks")
     head = ("name", "url", "topics", "committee", "position", "last success", "last failure")
     rows = [
         (
@@ -114,8 +118,10 @@ def remove_hook(
     Example:
       econode hook remove shop.example
     """
+    from node.features.extras.hooks import routes
+
     with open_client(home) as client:
-        removed = client.hooks.remove(name)
+        removed = client.call(routes.REMOVE, name=name)
     show(removed, json, lambda: render_pairs([("removed", removed.name)]))
 
 

@@ -84,10 +84,19 @@ def set_cell(
       econode cell set limits/speed 80
       econode cell set leader "$(hostname)" --expect 0 --lasts 30s
     """
+    from node.features.extras.cells import routes
+
     owner, path = split_name(name)
     lasts_ms = parse_duration(lasts) if lasts else 0
     with open_client(home, committee) as client:
-        done = client.cells.write(path, os.fsencode(value), owner, expect, lasts_ms)
+        done = client.call(
+            routes.WRITE,
+            os.fsencode(value),
+            name=path,
+            owner=owner,
+            expected=expect,
+            lasts_ms=lasts_ms,
+        )
     pairs = [("written", done.name), ("revision", done.revision), ("log position", done.position)]
     show(done, json, lambda: render_pairs(pairs))
 
@@ -105,9 +114,11 @@ def get_cell(
     Example:
       econode cell get limits/speed
     """
+    from node.features.extras.cells import routes
+
     owner, path = split_name(name)
     with open_client(home, committee) as client:
-        found = client.cells.get(path, owner)
+        found = client.call(routes.GET, name=path, owner=owner)
     if not found.revision:
         remedy = (
             "`econode cell list` shows this node's cells; for another account's, use PEERID/NAME"
@@ -130,9 +141,11 @@ def delete_cell(
     Example:
       econode cell delete limits/speed
     """
+    from node.features.extras.cells import routes
+
     owner, path = split_name(name)
     with open_client(home, committee) as client:
-        done = client.cells.delete(path, owner, expect)
+        done = client.call(routes.DELETE, name=path, owner=owner, expected=expect)
     pairs = [("deleted", done.name), ("log position", done.position)]
     show(done, json, lambda: render_pairs(pairs))
 
@@ -157,8 +170,10 @@ def list_cells(
     Example:
       econode cell list
     """
+    from node.features.extras.cells import routes
+
     with open_client(home, committee) as client:
-        found = client.cells.list(owner)
+        found = client.call_pages(routes.LIST, "cells", owner=owner)
     rows = [
         (cell.name, cell.revision, shorten(cell.holder, 16), _render_left(cell), _render(cell))
         for cell in found.cells
@@ -182,11 +197,13 @@ def watch_cell(
     Example:
       econode cell watch limits/speed
     """
+    from node.features.extras.cells import routes
+
     owner, path = split_name(name)
     revision = None
     with open_client(home, committee) as client:
         while True:
-            found = client.cells.get(path, owner, revision)
+            found = client.call(routes.GET, name=path, owner=owner, changed_from=revision)
             if found.revision != revision:
                 revision = found.revision
                 lines = [f"revision {revision}: {_render(found)}" if revision else "there is none"]
@@ -231,8 +248,11 @@ def deny_writer(
 def _name_writer(
     writer: str, may_write: bool, committee: str, home: Path | None, json: bool
 ) -> None:
+    from node.features.extras.cells import routes
+    from node.features.extras.cells.schemas import CellWriter
+
     with open_client(home, committee) as client:
-        done = client.cells.name_writer(writer, may_write)
+        done = client.call(routes.NAME, CellWriter(writer=writer, may_write=may_write))
     pairs = [("writer", writer), ("may write", "yes" if may_write else "no")]
     show(done, json, lambda: render_pairs([*pairs, ("log position", done.position)]))
 

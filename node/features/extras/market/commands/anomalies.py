@@ -37,8 +37,10 @@ def anomalies(
       econode anomalies
       econode anomalies --json
     """
+    from node.features.extras.market import routes
+
     with open_client(home, committee) as client:
-        found = client.market.anomalies()
+        found = client.call(routes.ANOMALIES)
     head = ("kind", "subject", "capability", "observed", "usual", "of", "since (UTC)")
     rows = [_render(item) for item in found.anomalies]
     quiet = [f"nothing unusual from position {found.first} to {found.last}"]

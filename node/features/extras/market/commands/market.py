@@ -135,9 +135,11 @@ def prices(
       econode market prices
       econode market prices words
     """
+    from node.features.extras.market import routes as market_routes
+
     with open_client(home, committee) as client:
         if capability is None:
-            found = client.market.prices()
+            found = client.call_pages(market_routes.PRICES, "prices")
             names = ("capability", "asks", "recent awards", "check fee", "agents", "market")
             rows = [
                 (
@@ -155,7 +157,7 @@ def prices(
             gap = [""] if tasks and direct else []
             show(found, json, lambda: [*tasks, *gap, *direct] or ["nothing is offered"])
             return
-        history = client.market.price_history(capability, limit)
+        history = client.call(market_routes.HISTORY, capability=capability, limit=limit)
     head = ("position", "time", "price", "before", "agreements", "room", "used", "intervals")
     points = [
         (
@@ -194,8 +196,10 @@ def halts(
     Example:
       econode market halts
     """
+    from node.features.extras.market import routes as market_routes
+
     with open_client(home, committee) as client:
-        found = client.market.halts(capability, limit)
+        found = client.call(market_routes.HALTS, capability=capability, limit=limit)
     head = ("position", "capability", "price", "mean", "awards", "off since", "until", "state")
     rows = [
         (
@@ -239,8 +243,12 @@ def screens(
     Example:
       econode market screens --positions 5000
     """
+    from node.features.extras.market import routes as market_routes
+
     with open_client(home, committee) as client:
-        found = client.market.screens(positions, everything=everything)
+        found = client.call_pages(
+            market_routes.SCREENS, "evidence", positions=positions, everything=everything
+        )
     head = ("screen", "parties", "about", "suspicious", "numbers")
     rows = [_render_evidence(item) for item in found.evidence]
     quiet = [f"nothing suspicious from position {found.first} to {found.last}"]

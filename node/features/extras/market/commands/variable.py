@@ -135,9 +135,10 @@ def open_variable(
 
 def _open(terms: dict[str, Any], committee: str, home: Path | None, json: bool) -> None:
     from crdt.facts.market import VariableTerms
+    from node.features.extras.market import routes
 
     with open_client(home, committee) as client:
-        done = client.market.open_variable(VariableTerms(**terms))
+        done = client.call(routes.OPEN, VariableTerms(**terms))
     pairs = [("variable", done.name), ("id", done.id), ("log position", done.position)]
     show(done, json, lambda: render_pairs([*pairs, ("auction", done.auction)]))
     bid = f"econode auction bid {shorten(done.auction)} --price {terms['reserve']}"
@@ -156,8 +157,10 @@ def list_variables(
     Example:
       econode variable list
     """
+    from node.features.extras.market import routes
+
     with open_client(home, committee) as client:
-        found = client.market.variables()
+        found = client.call_pages(routes.VARIABLES, "variables")
     head = ("name", "value", "state", "round", "pool", "holder", "auction")
     rows = [
         (
@@ -187,8 +190,10 @@ def show_variable(
     Example:
       econode variable show batch-size
     """
+    from node.features.extras.market import routes
+
     with open_client(home, committee) as client:
-        found = client.market.variable(name)
+        found = client.call(routes.VARIABLE, name=name)
     show(found, json, lambda: render_pairs(_describe(found)))
 
 
@@ -208,8 +213,11 @@ def set_variable(
     Example:
       econode variable set batch-size 16
     """
+    from node.features.extras.market import routes
+    from node.features.extras.market.schemas import VariableValue
+
     with open_client(home, committee) as client:
-        done = client.market.set_variable(name, value)
+        done = client.call(routes.SET, VariableValue(value=value), name=name)
     pairs = [("variable", done.name), ("value", done.value), ("log position", done.position)]
     show(done, json, lambda: render_pairs(pairs))
 
@@ -236,8 +244,11 @@ def report(
     Example:
       econode variable report batch-size 800000
     """
+    from node.features.extras.market import routes
+    from node.features.extras.market.schemas import VariableReport
+
     with open_client(home, committee) as client:
-        done = client.market.report(name, objective)
+        done = client.call(routes.REPORT, VariableReport(objective_ppm=objective), name=name)
     pairs = [("variable", done.name), ("said", done.said), ("log position", done.position)]
     show(done, json, lambda: render_pairs(pairs))
     if done.said == "sealed":
@@ -260,8 +271,10 @@ def history(
     Example:
       econode variable history batch-size
     """
+    from node.features.extras.market import routes
+
     with open_client(home, committee) as client:
-        found = client.market.variable_history(name)
+        found = client.call_pages(routes.VARIABLE_HISTORY, "events", name=name)
     head = ("position", "what", "round", "who", "how")
     rows = [_render_event(event) for event in found.events]
     show(found, json, lambda: render_table(head, rows))

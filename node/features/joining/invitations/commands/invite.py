@@ -130,7 +130,7 @@ def invite(
             seated.peer_id == me for seated in committee.members
         )
         withholds_consent = may_consent and (no_seat or light)
-        issued = client.invitations.make(credits, duration_ms, member, seat=not withholds_consent)
+        issued = client.make_invitation(credits, duration_ms, member, seat=not withholds_consent)
     issued = _make_light(issued) if light else issued
     show(issued, json, lambda: [issued.line])
     warn_of_bridge(issued.line, json)
@@ -152,7 +152,7 @@ def _invite_own(
         if credits is None:
             default_credits = choose_credits(node_home.load_genesis())
             credits = max(1, _fit_credits(uses * default_credits, client, as_json) // uses)
-        issued = client.invitations.make(uses * credits, duration_ms, machines=uses)
+        issued = client.make_invitation(uses * credits, duration_ms, machines=uses)
         show(issued, as_json, lambda: [issued.line])
         warn_of_bridge(issued.line, as_json)
         finish_inviting(node_home, client, issued, as_json)
@@ -188,8 +188,10 @@ def list_invitations(home: HomeOption = None, json: JsonOption = False) -> None:
     Example:
       econode invite list
     """
+    from node.features.joining.invitations import routes
+
     with open_client(home) as client:
-        listing = client.invitations.list()
+        listing = client.call_pages(routes.LIST, "invitations")
     head = ("id", "state", "credits", "left", "returned", "expires")
     rows = [
         (
@@ -218,8 +220,10 @@ def show_line(
     Example:
       econode invite show 0123456789abcdef0123456789abcdef
     """
+    from node.features.joining.invitations import routes
+
     with open_client(home) as client:
-        issued = client.invitations.show(id_.strip().lower())
+        issued = client.call(routes.SHOW, id=id_.strip().lower())
     issued = _make_light(issued) if light else issued
     show(issued, json, lambda: [issued.line])
     warn_of_bridge(issued.line, json)
@@ -237,8 +241,10 @@ def remove_invitation(
     Example:
       econode invite remove 0123456789abcdef0123456789abcdef
     """
+    from node.features.joining.invitations import routes
+
     with open_client(home) as client:
-        revoked = client.invitations.take_back(id_.strip().lower())
+        revoked = client.call(routes.TAKE_BACK, id=id_.strip().lower())
     show(revoked, json, lambda: _describe(revoked))
 
 

@@ -190,6 +190,7 @@ def _invite(home: Home, client: NodeClient) -> InvitationLine | None:
     if somebody has joined, or if an invitation that the owner made in another way is still open.
     """
     from econode.machine.syncing import write_atomic
+    from node.features.joining.invitations import routes
 
     me = home.load_peer_id()
     founders = [member.peer for member in home.load_genesis().members]
@@ -197,7 +198,7 @@ def _invite(home: Home, client: NodeClient) -> InvitationLine | None:
         return None
     if awaits_partners(client) or home.load_genesis().get_predecessor():
         return None
-    issued = client.invitations.list().invitations
+    issued = client.call_pages(routes.LIST, "invitations").invitations
     expected_accounts = 1 + len(issued) + len(home.load_genesis().accounts)
     # A restored founder may have partners whose invitations it no longer knows.
     is_any_used = any(invitation.state == "used" for invitation in issued)
@@ -206,10 +207,10 @@ def _invite(home: Home, client: NodeClient) -> InvitationLine | None:
     path = home.path / "up.invitation"
     if open_ids := [invitation.id for invitation in issued if invitation.state == "open"]:
         saved_id = path.read_text(errors="replace") if path.exists() else ""
-        return client.invitations.show(saved_id) if saved_id in open_ids else None
+        return client.call(routes.SHOW, id=saved_id) if saved_id in open_ids else None
     free = client.stake(me).accounts[0].free
     credits = max(1, min(POOL_INVITED, free // _PARTNER_PART))
-    created = client.invitations.make(credits, _VALID_MS)
+    created = client.make_invitation(credits, _VALID_MS)
     write_atomic(path, created.invitation.id.encode())
     return created
 

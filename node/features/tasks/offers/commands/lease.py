@@ -14,6 +14,7 @@ from econode.selling.serving import Ended, Host
 from econode.text.quantities import format_count
 from node.client.client import NodeClient, connect
 from node.commands.common import hint, render_pairs, shorten, show
+from node.features.tasks.offers import routes
 from node.features.tasks.offers.commands.program import Program
 from node.features.tasks.offers.schemas import Offer, OfferRequest
 from node.features.tasks.tasks.commands.verdicts import describe_verification
@@ -133,7 +134,7 @@ class _Lease:
         """Stop taking work. Returns the number of tasks under way; repeat the call until it is
         0."""
         try:
-            return self._connect().offers.withdraw(self._request.name).under_way
+            return self._connect().call(routes.WITHDRAW, name=self._request.name).under_way
         except Problem as problem:
             if problem.status in _UNAVAILABLE_STATUSES or problem.type == "not-found":
                 return 0
@@ -159,7 +160,7 @@ class _Lease:
         return self._capacity > 0
 
     def _send_offer(self) -> Offer:
-        offer = self._connect().offers.lend(self._request)
+        offer = self._connect().call(routes.LEND, self._request)
         self._host.adopt_limits(msgspec.to_builtins(offer.limits))
         return offer
 

@@ -32,8 +32,11 @@ def reoffer(
     Example:
       econode reoffer word-count --risk-bond
     """
+    from node.features.tasks.offers import routes
+    from node.features.tasks.offers.schemas import ReofferRequest
+
     with open_client(home) as client:
-        result = client.offers.reoffer(name, risk_bond)
+        result = client.call(routes.REOFFER, ReofferRequest(risk_bond), name=name)
     show(result, json, lambda: [f"{result.name} is offered again", result.warning])
 
 

@@ -230,11 +230,13 @@ def list_tasks(
     Example:
       econode task list --state settled
     """
+    from node.features.ledger.crossings import routes as crossing_routes
+
     with open_client(home, committee) as client:
         page: Any = read_newest(client.history.tasks, client.tasks, state, limit, cursor)
         pending_fundings = [
             funding
-            for funding in client.fundings().fundings
+            for funding in client.call_pages(crossing_routes.FUNDINGS, "fundings").fundings
             if not funding.tasks and not has_ended(funding)
         ]
     head = ("task", "state", "capability", "budget", "price", "grade", "paid", "opened")
