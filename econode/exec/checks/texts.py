@@ -4,7 +4,6 @@ Texts of one length correspond line by line. Otherwise lines correspond by their
 their text without its numbers. So a log's varying length excuses only the lines that come and go.
 """
 
-import codecs
 import re
 from collections import Counter, defaultdict, deque
 from collections.abc import Iterator, Sequence
@@ -14,7 +13,8 @@ from pathlib import Path
 from econode.exec.checks import timings
 from econode.exec.checks.part import LENGTH, PARTS_MAX, TOLERANCE, Comparison, Part
 from econode.exec.checks.timings import WORD_BYTES_MAX, Likeness, Line
-from econode.pool.results.differences import SEPARATORS, TEXT_BYTES_MAX, Address
+from econode.pool.results.differences import Address
+from econode.text.words import DIGIT, SEPARATORS, TEXT_BYTES_MAX, is_text
 from econode.values.closeness import compare_numbers
 
 _HEAD_BYTES = 1 << 16
@@ -22,7 +22,6 @@ _EXAMPLE_BYTES = 80
 _SHAPED_BYTES_MAX = 8 << 20
 """The size above which a text's lines are not sorted by their shape."""
 _NUMBER = re.compile(rb"(-?\d+(?:\.\d+)?(?:[eE][-+]?\d+)?)")
-_DIGIT = re.compile(rb"\d")
 _PADDING = re.compile(rb"\s+|(=)=+")
 
 _Numbered = tuple[int, bytes]
@@ -31,7 +30,7 @@ _Numbered = tuple[int, bytes]
 
 def compare(name: str, first: Path, second: Path, is_log: bool) -> Comparison | None:
     """None unless both files are text. Only a log has incidental parts. Raises OSError."""
-    if not (_is_text(first) and _is_text(second)):
+    if not (_begins_as_text(first) and _begins_as_text(second)):
         return None
     return _TextDiffer(name, first, second, is_log).compare()
 
@@ -172,13 +171,9 @@ class _TextDiffer:
                 found.count_equal(not is_incidental)
 
 
-def _is_text(path: Path) -> bool:
+def _begins_as_text(path: Path) -> bool:
     with path.open("rb") as file:
-        head = file.read(_HEAD_BYTES)
-    try:
-        return "\0" not in codecs.getincrementaldecoder("utf-8")().decode(head)
-    except UnicodeError:
-        return False
+        return is_text(file.read(_HEAD_BYTES), is_whole=False)
 
 
 def _read(path: Path) -> Iterator[bytes]:
@@ -189,7 +184,7 @@ def _read(path: Path) -> Iterator[bytes]:
 def _find_shape(line: bytes) -> bytes:
     """A line without padding, and with a mark for each word that has a digit."""
     words = filter(None, SEPARATORS.split(line)[::2])
-    return b" ".join([_outline(line), *(b"#" if _DIGIT.search(x) else x for x in words)])
+    return b" ".join([_outline(line), *(b"#" if DIGIT.search(x) else x for x in words)])
 
 
 def _group_by_shape(path: Path) -> dict[bytes, list[_Numbered]]:

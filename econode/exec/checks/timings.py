@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from enum import IntEnum
 
-from econode.pool.results.differences import SEPARATORS
+from econode.text.words import SEPARATORS
 
 WORD_BYTES_MAX = 200
 """The length above which a word is not searched for numbers or dates."""

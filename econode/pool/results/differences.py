@@ -5,7 +5,6 @@ archive, or an archive's packaging (its dates, owners and compression). A part's
 way to it. Addresses hold their containers' sizes, so they apply only to results of the same shape.
 """
 
-import re
 import shutil
 import struct
 from collections.abc import Collection, Iterator, Mapping, Sequence
@@ -14,6 +13,7 @@ from tempfile import TemporaryDirectory
 from typing import Literal, NamedTuple
 
 from econode.pool.results.archives import Blob, Member, open_blob, unpack
+from econode.text.words import DIGIT, SEPARATORS, TEXT_BYTES_MAX, is_text
 from econode.values.closeness import compare_trees
 from econode.values.tree import InvalidValue, Tree, decode_tree
 
@@ -21,15 +21,10 @@ ROW_ITEMS_MAX = 64
 """A longer list of plain values, or a wider array, is one part."""
 DEPTH_MAX = 24
 """A value that is nested more deeply is one part. Each level is compared anew."""
-TEXT_BYTES_MAX = 4 << 20
-"""A longer text is one part."""
 UNPACKED_BYTES_MAX = 256 << 20
 """The most that is unpacked of an archive within a value."""
 _BLOCK_BYTES = 1 << 20
 _ITEM_CODES: dict[str, Literal["B", "H", "I", "Q"]] = {"1": "B", "2": "H", "4": "I", "8": "Q"}
-SEPARATORS = re.compile(rb"""((?!(?<=-\d\d) \d\d:)[\s,;"'<>=|()\[\]{}]+)""")
-"""Matches whitespace and punctuation between words, except the space in "2026-01-31 12:00"."""
-_DIGIT = re.compile(rb"\d")
 _SCALARS = ("int", "str", "complex", "decimal", "fraction", "uuid", "scalar", "numbers")
 _TIMES = ("datetime", "date", "time", "timedelta", "timestamp", "duration")
 _COLUMNS = ("arrow_array", "polars_series")
@@ -132,7 +127,7 @@ class Differ:
         else:
             for index, (word, other) in enumerate(zip(words, others, strict=True)):
                 if word == other:  # the words without digits are mostly labels
-                    self.has_equal_data |= is_data and bool(_DIGIT.search(word))
+                    self.has_equal_data |= is_data and bool(DIGIT.search(word))
                 elif (inner := (*address, ("word", len(words), index))) not in self._skipped:
                     yield inner
 
@@ -241,8 +236,6 @@ def _split_text(blob: Blob) -> Sequence[bytes] | None:
     """Split a text into words and separators. Returns None if it is too long, or no text."""
     with open_blob(blob) as file:
         data = file.read(TEXT_BYTES_MAX + 1)
-    try:
-        is_text = len(data) <= TEXT_BYTES_MAX and "\0" not in data.decode()
-    except UnicodeError:
+    if len(data) > TEXT_BYTES_MAX or not is_text(data, is_whole=True):
         return None
-    return SEPARATORS.split(data) if is_text else None
+    return SEPARATORS.split(data)
