@@ -1,10 +1,10 @@
-"""Recognizes text and splits it into words, for the checks that compare two results."""
+"""Defines what counts as text and where its words end, for the checks that compare two results."""
 
 import codecs
 import re
 
 TEXT_BYTES_MAX = 4 << 20
-"""A longer text is one part."""
+"""The longest text, or line of a text, that is compared word by word."""
 
 SEPARATORS = re.compile(rb"""((?!(?<=-\d\d) \d\d:)[\s,;"'<>=|()\[\]{}]+)""")
 """Matches whitespace and punctuation between words, except the space in "2026-01-31 12:00"."""
