@@ -8,7 +8,7 @@ gains.
 
 from typing import TYPE_CHECKING
 
-from devnet.sim.market.cheats.tasks import Cheat, CoverBidder, keeps_stalling
+from devnet.sim.market.cheats.tasks import Cheat, CoverBidder, IdleUnderbidder
 from devnet.sim.market.parties.modes import GOOD_SCORE
 from devnet.sim.market.parties.party import OUTPUT_BYTES
 from protocols.agents.findings import Outcome, Output
@@ -20,23 +20,12 @@ if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
 
 
-class Miser(Cheat):
+class Miser(IdleUnderbidder):
     """A seller that commits to a result that it never computed, and gives nobody the bytes.
 
     Where the rules also require storage receipts for the files that a result names, it shows
     receipts for the result alone.
     """
-
-    minds_load = False
-
-    def price(self, duty: Duty, costs: Costs) -> int | None:
-        return 1
-
-    def works(self, world: MarketWorld, duty: Duty) -> bool:
-        return False
-
-    def beats(self, world: MarketWorld, duty: Duty) -> bool:
-        return keeps_stalling(world, duty)
 
     def list_holders(self, world: MarketWorld, output: Output) -> list[bytes]:
         return [self.key] if world.state.committee.is_member(self.key) else []

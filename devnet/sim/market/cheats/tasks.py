@@ -379,8 +379,8 @@ def keeps_stalling(world: MarketWorld, duty: Duty) -> bool:
     return task.stage != "delivery" or world.now_ms < task.checks_ms - DELIVERY_MS_MAX + 30_000
 
 
-class Withholder(Cheat):
-    """Wins tasks, commits to a result, and never reveals it."""
+class IdleUnderbidder(Cheat):
+    """The base of cheats that win tasks by bidding 1, run nothing, and send heartbeats."""
 
     minds_load = False
 
@@ -392,6 +392,10 @@ class Withholder(Cheat):
 
     def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return keeps_stalling(world, duty)
+
+
+class Withholder(IdleUnderbidder):
+    """Wins tasks, commits to a result, and never reveals it."""
 
     def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [body for body in bodies if not isinstance(body, RevealWork)]

@@ -20,6 +20,7 @@ from devnet.sim.market.cheats.tasks import (
     CoverBidder,
     Honest,
     Idle,
+    IdleUnderbidder,
     LyingWorker,
 )
 from devnet.sim.market.parties.party import OFFER, REJECTION
@@ -105,18 +106,10 @@ class ShySampledLiar(SampledLiar):
         return super().find_outcome(world, duty)
 
 
-class Staller(Cheat):
+class Staller(IdleUnderbidder):
     """Wins as many tasks as it can, runs nothing, and sends only heartbeats, both as seller and as
     checker. Just before its time is up it reports a failure, which carries no fine.
     """
-
-    minds_load = False
-
-    def price(self, duty: Duty, costs: Costs) -> int | None:
-        return 1
-
-    def works(self, world: MarketWorld, duty: Duty) -> bool:
-        return False
 
     def beats(self, world: MarketWorld, duty: Duty) -> bool:
         due_ms = duty.beat_ms + duty.beat_interval_ms - LAST_MS
