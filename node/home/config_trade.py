@@ -166,6 +166,12 @@ class Capability(Section, frozen=True, kw_only=True, forbid_unknown_fields=True)
     ] = None
 
 
+_OwnStrategy = Annotated[
+    StrategyName | None,
+    Meta(description="The bidding strategy. If omitted, the strategy and margin of [agent] apply."),
+]
+
+
 class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """Lots that this node's agent buys automatically in general auctions; one [[want]] each."""
 
@@ -181,13 +187,7 @@ class Want(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             description="Total number of lots or units to buy, including pending bids.",
         ),
     ] = 1
-    strategy: Annotated[
-        StrategyName | None,
-        Meta(
-            description="The bidding strategy. If omitted, the strategy and margin of [agent]"
-            " apply."
-        ),
-    ] = None
+    strategy: _OwnStrategy = None
 
 
 class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -206,13 +206,7 @@ class Sell(Section, frozen=True, kw_only=True, forbid_unknown_fields=True):
             " every: the units of each sale.",
         ),
     ] = 1
-    strategy: Annotated[
-        StrategyName | None,
-        Meta(
-            description="The bidding strategy. If omitted, the strategy and margin of [agent]"
-            " apply."
-        ),
-    ] = None
+    strategy: _OwnStrategy = None
     every: Annotated[
         str | None,
         Meta(
