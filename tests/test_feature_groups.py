@@ -13,10 +13,7 @@ EXCEPTIONS = {
     "node/commands/ledgers/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
     "node/features/tasks/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
     # Parts of `NodeClient` that commands still use; new code uses `client.call`.
-    **{
-        f"node/client/{x}.py": {x}
-        for x in ("actors", "auctions", "cells", "graphs", "hooks", "market")
-    },
+    **{f"node/client/{x}.py": {x} for x in ("auctions", "graphs")},
 }
 """By file: the extras that it imports all the same. This list may only shrink."""
 

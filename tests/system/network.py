@@ -30,6 +30,7 @@ from identity import schema
 from identity.keys import PrivateKey
 from node.client import client
 from node.client.client import NodeClient
+from node.client.http import not_running
 from node.home.config import Capability
 from node.home.config_file import render_config, render_table
 from node.home.folder import Home
@@ -171,7 +172,7 @@ class RealNode(NodeProcess):
         if self._client is None:
             info = self.home.load_info()
             if info is None or info.pid != self.pid:
-                raise client.not_running(self.home)
+                raise not_running(self.home)
             self._client = client.connect(self.home)
         return self._client
 
