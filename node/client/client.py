@@ -167,11 +167,6 @@ class NodeClient(HttpClient):
     def result(self, prefix: str) -> bytes:
         return self.call(tasks_routes.RESULT, prefix=quote(prefix))
 
-    def views(self) -> tuple[int, bytes]:
-        """The log position, and the state computed from the log up to there as a Yjs v1 update."""
-        response = self._send("GET", routes.VIEWS.path, {})
-        return int(response.headers["Econode-Position"]), response.content
-
     def watch_views(self) -> Iterator[tuple[int, bytes]]:
         """Yield (log position, Yjs v1 update) forever: the whole computed state, then its changes.
 
