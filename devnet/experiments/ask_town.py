@@ -23,13 +23,13 @@ from crdt.tasks import TaskRow, fold_task, get_task
 from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
 from protocols.agents.asking import plan_asking
-from protocols.agents.plan import Findings, Output, Planner
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
 from protocols.agents.quotes import Seller, Supply
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ask.choice import Request
 from protocols.ask.rules import STAKES
 from protocols.committee import Committee
-from protocols.economy.model import Task
 from protocols.economy.operations.operation import (
     AnyBody,
     Offer,
@@ -41,6 +41,7 @@ from protocols.economy.operations.receipts import compute_digest_with_files
 from protocols.economy.operations.tasks import AcceptWork
 from protocols.economy.semantics import SUPPORTED
 from protocols.economy.state import EconomyState
+from protocols.economy.task_model import Task
 from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
 from protocols.votes.answers import read_output
 

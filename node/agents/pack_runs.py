@@ -22,9 +22,10 @@ from node.replication.async_blob_store import AsyncBlobStore
 from node.replication.blob_store import BlobAbsent
 from node.work.context import NO_TASK, RunContext
 from node.work.executor import Executor, Failed, Reason, convert_failure
+from protocols.agents.findings import Output
 from protocols.agents.packs import encode_pack_output
-from protocols.agents.plan import Output, Planner
-from protocols.economy.model import Duty
+from protocols.agents.plan import Planner
+from protocols.economy.duties import Duty
 
 NOT_A_PACK = "InvalidPack"
 """The rejection code for an input that is not a pack with the task's number of items."""

@@ -22,8 +22,8 @@ from node.work.patience import (
     move_on_when_due,
     repeat,
 )
-from protocols.agents.plan import Failure
-from protocols.economy.model import Duty
+from protocols.agents.findings import Failure
+from protocols.economy.duties import Duty
 
 logger = logging.getLogger("econode.agent")
 

@@ -8,8 +8,10 @@ cannot be proven wrong.
 from crdt.facts import Judged, ScoreRevealed
 from protocols.auction.commit_reveal import compute_draw, compute_score_commitment
 from protocols.economy.books import Books
-from protocols.economy.model import REVEAL_STAGES, Refused, Task
+from protocols.economy.eligibility import list_eligible_members, select_able
 from protocols.economy.operations.tasks import ScoreOpening
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import REVEAL_STAGES, Task
 from protocols.economy.task_terms import DRAWS_PER_ROUND, compute_check_ms
 from protocols.economy.tasks.bidding import find_round
 from protocols.economy.tasks.checks import ask_drawn
@@ -108,8 +110,8 @@ def _list_candidates(books: Books, task: Task) -> list[bytes]:
     """
     subject = task.id + task.round.to_bytes(2)
     barred = {task.executor or b"", *task.verifiers, *task.excluded}
-    members = books.list_eligible_members(task.capability, task.requester, task.terms.verification)
-    members = books.select_able(members, task.capability, task.terms)
+    members = list_eligible_members(books, task.capability, task.requester, task.terms.verification)
+    members = select_able(books, members, task.capability, task.terms)
     candidates = [key for key in members if key not in barred]
     candidates += draw_shortlist(books, task, subject, barred.union(members))
     candidates.sort(

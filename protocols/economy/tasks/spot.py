@@ -25,9 +25,12 @@ from crdt.log import compute_root, verify_path
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from protocols.auction.commit_reveal import compute_work_commitment
 from protocols.economy import sampling
-from protocols.economy.books import Books, Part, compute_moves
-from protocols.economy.model import REVEAL_STAGES, Refused, Task, Work
+from protocols.economy.amounts import Part, compute_moves
+from protocols.economy.books import Books
 from protocols.economy.operations.samples import RecheckOpening, SampleOpening
+from protocols.economy.refused import Refused
+from protocols.economy.task_model import REVEAL_STAGES, Task, Work
+from protocols.economy.task_stages import enter_stage
 from protocols.economy.task_terms import (
     compute_accept_ms,
     compute_check_fee,
@@ -248,7 +251,7 @@ def evaluate_workers(books: Books, task: Task) -> None:
         if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
             return
         duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
+        enter_stage(books, task, "acceptance", (task.requester,), duration_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
             ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)

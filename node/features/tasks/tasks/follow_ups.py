@@ -36,15 +36,15 @@ from node.logger.lines import about
 from node.machine.beat import find_beat
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from node.services.ranking.book import RatingBook
 from node.services.ranking.store import OpenOrder, RatedPurchase
 from node.services.trading import may_lack_own_operations
 from node.work.hirers import HIRER, Hirers
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import compute_retry_price_max
-from protocols.economy.model import Task
 from protocols.economy.operations.tasks import CancelTask
+from protocols.economy.task_model import Task
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")

@@ -25,13 +25,13 @@ from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import format_resources
-from node.schemas.service import HaltedMarket
+from node.schemas.status import HaltedMarket
 from node.text.amounts import format_range
 from protocols.bounded import put_newest
 from protocols.economy.books import Books
 from protocols.economy.chain import Chain
 from protocols.economy.checking import WAYS
-from protocols.economy.model import Task
+from protocols.economy.task_model import Task
 from protocols.economy.tasks.room import can_be_checked
 
 FORMER_NAMES_MAX = 1_024
