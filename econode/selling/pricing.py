@@ -28,7 +28,7 @@ but one have exceeded their time."""
 class JobToPrice:
     """The work for which a price function names a price. All amounts are credits for one input.
 
-    docs/reference/offers.md describes the fields.
+    docs/reference/agents.md describes the fields.
     """
 
     capability: str

@@ -1,1 +1,1 @@
-"""Runs a buyer's command in a bubblewrap container. See docs/reference/container.md."""
+"""Runs a buyer's command in a bubblewrap container. See docs/reference/sandboxes.md#the-container."""

@@ -46,7 +46,7 @@ def remove_machine(text: str, home: Path | None, as_json: bool) -> None:
     if any(machine.peer_id == peer and machine.member for machine in before.machines):
         hint(
             "it still has a seat in the committee: see `econode member remove`, or, if the others"
-            " have no quorum, docs/reference/successor.md",
+            " have no quorum, docs/reference/recovery.md#go-on-after-a-lost-quorum",
             as_json,
         )
 
