@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
-from node.schemas.service import FINAL_STATES
+from node.schemas.tasks import FINAL_STATES
 from node.tasks.commands.phases import read_state
 
 RECENT_MAX = 8

@@ -18,8 +18,8 @@ from node.pbft.driver import Listener
 from node.pbft.listeners import Woken
 from node.place import NodeContext, Place, open_place
 from protocols.genesis import MAIN_COMMITTEE
+from protocols.ledger.committee_model import Formed
 from protocols.ledger.members.committees import derive_founding
-from protocols.ledger.model import Formed
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.opener")

@@ -19,10 +19,7 @@ EXCEPTIONS = {
     "node/ledger/commands/proof.py": {"graphs"},  # `proof verify` also takes a graph's receipt
     "node/tasks/commands/task.py": {"graphs"},  # `task submit --graph`
     # Parts of `NodeClient` that commands still use; new code uses `client.call`.
-    **{
-        f"node/client/{x}.py": {x}
-        for x in ("actors", "auctions", "cells", "graphs", "hooks", "market")
-    },
+    **{f"node/client/{x}.py": {x} for x in ("auctions", "graphs")},
 }
 """By file: the extras that it imports all the same. This list may only shrink."""
 NO_FEATURES = ("exec.folders", "exec.system", "exec.environments")

@@ -11,9 +11,11 @@ from dataclasses import dataclass
 
 from node.agents.agent import Agent
 from node.cli import main
-from protocols.agents.plan import Failure, Outcome, Outcomes, Output, Planner
-from protocols.ledger.model import Duty, Task
+from protocols.agents.findings import Failure, Outcome, Outcomes, Output
+from protocols.agents.plan import Planner
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import WorkCommitment
+from protocols.ledger.task_model import Task
 
 Run = Callable[[Agent, Duty], Awaitable[tuple[Outcome, bool]]]
 Seal = Callable[[Planner, Duty, Outcomes], WorkCommitment | None]

@@ -22,12 +22,12 @@ from crdt.facts.votes import AnswerForm
 from crdt.tasks import TaskRow, fold_task, get_task
 from devnet.sim.bare import make_batch
 from identity.keys import PrivateKey, compute_peer_id
-from protocols.agents.plan import Findings, Output, Planner
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.extras.ask.choice import Request
 from protocols.extras.ask.rules import STAKES
 from protocols.genesis import PPM, Allotment, Genesis, Member, Parameters, compute_committee_id
-from protocols.ledger.model import Task
 from protocols.ledger.operations.operation import (
     AnyBody,
     Offer,
@@ -39,6 +39,7 @@ from protocols.ledger.operations.receipts import compute_digest_with_files
 from protocols.ledger.operations.tasks import AcceptWork
 from protocols.ledger.semantics import SUPPORTED
 from protocols.ledger.state import EconomyState
+from protocols.ledger.task_model import Task
 from protocols.pbft.committee import Committee
 from protocols.tasks.asking import plan_asking
 from protocols.tasks.quotes import Seller, Supply

@@ -37,14 +37,16 @@ from devnet.sim.market.crowd import CAPABILITY, Crowd
 from econode.formats.pack_format import OUTPUT
 from identity import cbor
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner
+from protocols.agents.findings import Failure, Findings, Outcome, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.ledger.checking.tolerance import list_dissents
-from protocols.ledger.model import Duty, Task
+from protocols.ledger.duties import Duty
 from protocols.ledger.named_rules import get_rules
 from protocols.ledger.operations.operation import AnyBody
 from protocols.ledger.operations.receipts import compute_digest_with_files
 from protocols.ledger.semantics import SUPPORTED
+from protocols.ledger.task_model import Task
 from protocols.tasks.shunning import add_avoided
 
 BUDGET = 200

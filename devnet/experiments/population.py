@@ -16,7 +16,8 @@ from crdt.facts.auctions import BundleBid
 from devnet.experiments.baselines import Rating
 from devnet.sim.bare import make_batch
 from identity import envelope, keys, schema
-from protocols.agents.plan import Failure, Output, Planner
+from protocols.agents.findings import Failure, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import PASS, Chance, Cost, Decision, View
 from protocols.genesis import (
     Allotment,
@@ -24,7 +25,6 @@ from protocols.genesis import (
     Member,
     Parameters,
 )
-from protocols.ledger.model import TaskView
 from protocols.ledger.operations.operation import (
     ITEMS_MAX,
     RECEIPT_KIND,
@@ -38,6 +38,7 @@ from protocols.ledger.operations.operation import (
 )
 from protocols.ledger.operations.receipts import check_receipt
 from protocols.ledger.state import EconomyState
+from protocols.ledger.views import TaskView
 
 CREATED_MS = 1_700_000_000_000
 BATCH_MS = 100

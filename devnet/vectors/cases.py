@@ -20,8 +20,8 @@ from identity.schema import U63, Amount, CommitteeId, Digest, Key, Name, Positiv
 from protocols.auction import commit_reveal
 from protocols.auction.mechanisms import Award, Bid, award_forward, award_reverse
 from protocols.ledger.auction_model import compute_auction_id
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.proofs.archive import CertificateBytes, StatementBytes
+from protocols.ledger.task_model import compute_task_id
 from protocols.messages import QUORUM_MAX, VIEW_CHANGE_BYTES_MAX
 
 CASE_BYTES_MAX = 1 << 20

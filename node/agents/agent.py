@@ -43,21 +43,13 @@ from node.network.replication.blobs import BlobUnavailable
 from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import (
-    Failure,
-    Outcome,
-    Output,
-    Planner,
-    Rejection,
-    are_offer_details_current,
-    list_judging,
-    list_sealed_work,
-    list_work,
-    make_offer,
-)
+from protocols.agents.due_work import list_judging, list_sealed_work, list_work
+from protocols.agents.findings import Failure, Outcome, Output, Rejection
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import are_offer_details_current, make_offer
 from protocols.agents.strategies import cost_plus
 from protocols.auction.commit_reveal import encode_rejection
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX, Inventory, Offer
 from protocols.ledger.task_rules.strikes import drop_struck
 from protocols.step import Executed

@@ -42,8 +42,8 @@ from protocols.agents.samples import Sample
 from protocols.agents.strategies import STRATEGIES, Cost, Strategy
 from protocols.genesis import PPM
 from protocols.ledger.checking import WAYS
-from protocols.ledger.model import Task
 from protocols.ledger.state import EconomyState
+from protocols.ledger.task_model import Task
 from protocols.tasks.forecast.learner import Learner
 
 logger = logging.getLogger("econode.agent")

@@ -23,9 +23,10 @@ from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
 from protocols.agents.spot import Finding, choose_item_to_prove
 from protocols.ledger.checking.tolerance import list_dissents
-from protocols.ledger.model import Duty, Task
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 from protocols.ledger.sampling import Check, is_contradiction
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.tolerance import list_pending_checks
 
 _TRANSFER_TIME_DIVISOR = 3

@@ -19,7 +19,8 @@ from node.agents.work.context import NO_FILE, NO_TASK, RunContext
 from node.agents.work.patience import may_report_failure
 from node.place import Place
 from node.services.files import FileReplicator, Files
-from protocols.ledger.model import Duty, Task
+from protocols.ledger.duties import Duty
+from protocols.ledger.task_model import Task
 
 
 def make_context(place: Place, duty: Duty) -> RunContext:

@@ -34,14 +34,9 @@ from node.place import Place
 from node.services.deliveries import Deliveries
 from node.services.files import FileReplicator
 from protocols.agents.answering import list_answering
-from protocols.agents.plan import (
-    Failure,
-    Findings,
-    Outcomes,
-    Output,
-    list_judging,
-)
-from protocols.ledger.model import Duty
+from protocols.agents.due_work import list_judging
+from protocols.agents.findings import Failure, Findings, Outcomes, Output
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody
 from protocols.ledger.operations.tasks import Heartbeat
 from protocols.ledger.state import EconomyState

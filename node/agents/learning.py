@@ -22,7 +22,7 @@ from node.agents.capabilities import Offers
 from node.pbft.listeners import Woken
 from node.place import Place
 from protocols.bounded import put_newest
-from protocols.ledger.model import Task
+from protocols.ledger.task_model import Task
 from protocols.step import Executed
 
 REVISION_INTERVAL_MS = 10_000

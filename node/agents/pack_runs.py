@@ -22,8 +22,9 @@ from node.agents.work.context import NO_TASK, RunContext
 from node.agents.work.executor import Executor, Failed, Reason, convert_failure
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobAbsent
-from protocols.agents.plan import Output, Planner
-from protocols.ledger.model import Duty
+from protocols.agents.findings import Output
+from protocols.agents.plan import Planner
+from protocols.ledger.duties import Duty
 from protocols.tasks.packs import encode_pack_output
 
 NOT_A_PACK = "InvalidPack"

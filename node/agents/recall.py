@@ -18,8 +18,9 @@ from identity.errors import InvalidBytes
 from node.agents.pack_runs import find_committed_pack
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobAbsent
-from protocols.agents.plan import Output, Planner, Rejection
-from protocols.ledger.model import Duty
+from protocols.agents.findings import Output, Rejection
+from protocols.agents.plan import Planner
+from protocols.ledger.duties import Duty
 
 _REJECTION_BYTES = 512
 """An upper bound on the size of an encoded rejection; larger blobs are not searched."""

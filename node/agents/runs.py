@@ -22,8 +22,8 @@ from node.agents.work.patience import (
 from node.logger.lines import about
 from node.monitoring.spans import TellRun
 from node.place import Place
-from protocols.agents.plan import Failure
-from protocols.ledger.model import Duty
+from protocols.agents.findings import Failure
+from protocols.ledger.duties import Duty
 
 logger = logging.getLogger("econode.agent")
 

@@ -9,8 +9,8 @@ inventory back for a second bid phase. The phase still ends as soon as all have 
 import trio
 
 from protocols.ledger.books import Books
-from protocols.ledger.model import Task
 from protocols.ledger.operations.operation import Inventory
+from protocols.ledger.task_model import Task
 
 
 class SilentAuctions:

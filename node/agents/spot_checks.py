@@ -39,9 +39,11 @@ from node.monitoring.spans import TellRun
 from node.network.replication.blob_store import StoreFull
 from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
-from protocols.agents.plan import Failure, Planner
+from protocols.agents.findings import Failure
+from protocols.agents.plan import Planner
 from protocols.agents.spot import Finding, RunName, Sample, find_form_leaf, make_run_key
-from protocols.ledger.model import Duty, Task
+from protocols.ledger.duties import Duty
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.spot import make_claimed_leaf
 from protocols.tasks.packs import list_leaves
 

@@ -19,6 +19,7 @@ from node.problem import Problem
 from protocols.agents.price_list import ASKS, PRICES, decode_prices
 from protocols.agents.strategies import Cost, Costs
 from protocols.ledger.checking import WAYS
+from protocols.ledger.eligibility import list_eligible, select_able
 from protocols.ledger.state import EconomyState
 from protocols.tasks.quotes import (
     Quote,
@@ -83,9 +84,9 @@ def read_supply(
 
     Sellers whom the committee has paused are listed only if there are no others.
     """
-    eligible = state.books.list_eligible(capability, buyer, verification)
+    eligible = list_eligible(state.books, capability, buyer, verification)
     if terms is not None:
-        eligible = state.books.select_able(eligible, capability, terms)
+        eligible = select_able(state.books, eligible, capability, terms)
     active = [key for key in eligible if not state.books.agents[key].paused] or eligible
     offered = (item for key in active for item in state.books.agents[key].capabilities)
     names = [item.name for item in offered if item.id == capability]

@@ -21,8 +21,8 @@ from node.calls.ranking import CallWishes, make_call_id
 from node.calls.service import CallService
 from node.problem import Problem
 from node.routes.route import BYTES
-from node.schemas.service import CAPABILITY_CHARS_MAX
 from node.schemas.task_options import WRONG_COST_MAX
+from node.schemas.tasks import CAPABILITY_CHARS_MAX
 from protocols.calls.rates import MICRO
 from protocols.genesis import MAIN_COMMITTEE
 

@@ -27,7 +27,6 @@ from protocols.ledger.cells.rules import (
 )
 from protocols.ledger.market_model import compute_variable_id, find_right
 from protocols.ledger.members.fees import ANSWERS
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.auctions import (
     AcceptPrice,
     CommitAuctionBid,
@@ -50,6 +49,7 @@ from protocols.ledger.operations.polls import NAMED_MAX, NameDelegate, OpenPoll
 from protocols.ledger.operations.seats import Volunteer
 from protocols.ledger.operations.variables import OpenVariable
 from protocols.ledger.polls import rules as polls
+from protocols.ledger.task_model import compute_task_id
 from protocols.ledger.task_terms import compute_escrow
 from protocols.tasks.keys import compute_key_fees
 

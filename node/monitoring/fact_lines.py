@@ -21,7 +21,6 @@ from node.logger.filter import find_bound
 from node.logger.lines import about
 from node.place import Place
 from node.schemas.facts import name_account
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.operation import (
     CommitBids,
     CommitWork,
@@ -33,6 +32,7 @@ from protocols.ledger.operations.operation import (
 from protocols.ledger.operations.samples import OpenRechecks, OpenSamples
 from protocols.ledger.operations.tasks import GiveKeys, Heartbeat, RevealScores
 from protocols.ledger.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.ledger.task_model import compute_task_id
 from protocols.pbft.committee import Committee
 from protocols.pbft.pool import Request
 from protocols.step import Certified, Executed, Transferred

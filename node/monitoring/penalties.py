@@ -29,7 +29,7 @@ from node.pbft.listeners import Woken
 from node.place import Place
 from node.text.differences import format_differing_excerpts, format_digest
 from protocols.genesis import MAIN_COMMITTEE
-from protocols.ledger.model import Strike
+from protocols.ledger.seller_model import Strike
 from protocols.ledger.task_rules.strikes import STRIKE_MS
 from protocols.step import Executed
 

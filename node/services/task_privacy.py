@@ -29,8 +29,8 @@ from node.place import NodeContext, Place
 from node.services.deliveries import Deliveries
 from node.services.files import Files
 from protocols.bounded import put_newest
-from protocols.ledger.model import Task
 from protocols.ledger.operations.operation import OpenTasks
+from protocols.ledger.task_model import Task
 from protocols.network.blob_messages import BlobOffer
 from protocols.pbft.pool import Request
 from protocols.step import Executed, Transferred

@@ -9,6 +9,7 @@ import trio
 from msgspec.structs import replace
 
 from econode.schemas.peers import Reason
+from econode.schemas.sharing import SharingState
 from identity.keys import parse_peer_id
 from node.agents.capabilities import Offers
 from node.agents.lone_seller import add_accepted_native
@@ -27,7 +28,6 @@ from node.native.fitness import recheck_fitness
 from node.native.promise import TARGET
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import SharingState
 from node.services.avoided import AvoidanceListener
 from node.services.readers import Readers
 from node.sharing import unconfirmed

@@ -7,8 +7,8 @@ from crdt.tasks import TaskRow, find_failure_code
 from econode.formats import failure_codes
 from identity.keys import compute_peer_id
 from node.problem import Problem
-from node.schemas.service import Task
 from node.schemas.task_options import Checks, TaskScore
+from node.schemas.tasks import Task
 from node.tasks.waits import Waits, explain_unsold
 from protocols.ledger.checking import WAYS
 

@@ -35,7 +35,7 @@ from node.machine.beat import find_beat
 from node.pbft.listeners import Woken
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from node.services.trading import may_lack_own_operations
 from node.tasks.hurrier import Hurrier
 from node.tasks.jobs.service import Jobs
@@ -43,8 +43,8 @@ from node.tasks.shortlists import Substitution
 from node.tasks.submitter import TaskSubmitter
 from protocols.calls.rates import MICRO
 from protocols.calls.routing import compute_retry_price_max
-from protocols.ledger.model import Task
 from protocols.ledger.operations.tasks import CancelTask
+from protocols.ledger.task_model import Task
 from protocols.step import Executed
 
 logger = logging.getLogger("econode.agent")

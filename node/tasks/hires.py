@@ -6,7 +6,7 @@ from crdt.tasks import TaskRow
 from node.agents.ranking.book import RatingBook
 from node.ledger.history import read_earned, read_ended
 from node.place import Place
-from node.schemas.service import Hires
+from node.schemas.tasks import Hires
 from protocols.calls.rates import MICRO
 
 

@@ -32,10 +32,10 @@ from node.tasks.forecasts.service import Forecasts
 from node.tasks.jobs.service import Jobs
 from node.tasks.schemas import Hurried
 from protocols.bounded import put_newest
-from protocols.ledger.model import Task, compute_task_id
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.operations.operation import OpenTasks, TaskSpec
 from protocols.ledger.operations.tasks import CancelTask
+from protocols.ledger.task_model import Task, compute_task_id
 from protocols.ledger.task_terms import check_terms
 from protocols.step import Executed
 from protocols.tasks.forecast import copies

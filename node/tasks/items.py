@@ -30,7 +30,7 @@ from node.network.replication.blob_store import BlobAbsent, StoreFull
 from node.network.replication.blobs import BlobUnavailable
 from node.place import Place
 from node.problem import Problem
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.tasks.failures import describe_rejection
 from node.tasks.logs import read_task_log
 from protocols.bounded import put_newest

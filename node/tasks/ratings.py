@@ -10,7 +10,7 @@ from node.grants.purse import ASKER
 from node.place import Place
 from node.problem import Problem, not_found
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.tasks.schemas import Rated
 from node.tasks.shortlists import FUNCTION_CAPABILITIES
 from node.tasks.waits import Waits

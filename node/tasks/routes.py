@@ -1,8 +1,8 @@
 """Declares the HTTP endpoints for submitting, inspecting, accepting and cancelling tasks."""
 
 from node.routes.route import Route
-from node.schemas.service import Task, TaskBatch, TaskPage, TasksSubmitted
 from node.schemas.task_options import TaskAnswer
+from node.schemas.tasks import Task, TaskBatch, TaskPage, TasksSubmitted
 from node.tasks import schemas
 
 SUBMIT = Route(

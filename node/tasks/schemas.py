@@ -8,8 +8,8 @@ import msgspec
 from crdt.facts.tasks import Verification
 from identity.schema import Amount, Positive
 from node.schemas.answer import Answer
-from node.schemas.service import HexDigest
 from node.schemas.task_options import TaskOptions, TaskState
+from node.schemas.tasks import HexDigest
 from node.tasks.forecasts.schemas import JobForecast
 
 PLANNED_MAX = 100_000

@@ -11,7 +11,7 @@ from node.agents.ranking.book import RatingBook, get_grant_id
 from node.agents.ranking.store import OpenOrder, RatedPurchase
 from node.agents.work.hirers import HIRER
 from node.place import Place
-from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.tasks.capability_names import Chosen
 from node.tasks.shortlists import (
     FUNCTION_CAPABILITIES,

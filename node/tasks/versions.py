@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from node.place import NodeContext, Place
 from node.problem import Problem
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from node.tasks.capability_names import Chosen
 from node.tasks.jobs.meanings import CapabilityLookup, CapabilityName, ResolvedName
 from node.tasks.jobs.store import Job

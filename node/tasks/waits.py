@@ -24,14 +24,14 @@ from node.ledger.history import read_offers
 from node.place import Place
 from node.problem import Problem
 from node.schemas.needs import format_resources
-from node.schemas.service import HaltedMarket
+from node.schemas.status import HaltedMarket
 from node.tasks.capability_names import list_names, list_paused_offers
 from node.text.amounts import format_range
 from protocols.bounded import put_newest
 from protocols.ledger.books import Books
 from protocols.ledger.chain import Chain
 from protocols.ledger.checking import WAYS
-from protocols.ledger.model import Task
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.room import can_be_checked
 
 FORMER_NAMES_MAX = 1_024

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from crdt.facts import OfferedCapability
 from protocols.ledger.checking import WAYS
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.votes import SealedAnswers
 from protocols.ledger.state import EconomyState
 from protocols.pbft.committee import Committee

@@ -9,48 +9,40 @@ state. Salts are derived from the agent's secret and prices from its strategy, s
 can reveal its earlier commitments; a lost result is computed again.
 """
 
-import hmac
 from collections import Counter
-from collections.abc import Callable, Container, Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass
 from itertools import chain
 
 from msgspec import UNSET
 
-from crdt.facts import AnyPhase, OfferedCapability, OfferedQuote
-from crdt.facts.resources import Resources, Served
-from crdt.facts.tasks import PackRoot
-from identity.schema import U63_MAX
 from protocols.agents import inventories, spot
-from protocols.agents.answering import seal_answers, select_offerable
+from protocols.agents.answering import seal_answers
+from protocols.agents.findings import (
+    NOTHING_ELSE,
+    Failure,
+    Findings,
+    Outcome,
+    Outcomes,
+    Output,
+    Rejection,
+)
 from protocols.agents.own_prices import list_possible_bids
+from protocols.agents.policy import SellerPolicy
 from protocols.agents.said import (
     RECORDED_KINDS,
-    RESPONSES_BY_PHASE,
     Said,
-    list_executable,
     list_fulfilled,
     list_fulfilled_by_bodies,
 )
-from protocols.agents.strategies import (
-    Costs,
-    SeededChance,
-    Strategy,
-    count_priced_units,
-    get_price,
-    make_offered_quote,
-    view_duty,
-)
-from protocols.agents.workload import Fit, Load, adjust_for_needs, assess, limit_slots
+from protocols.agents.workload import Fit, adjust_for_needs, assess, limit_slots
 from protocols.auction.commit_reveal import (
     compute_bid_commitment,
     compute_pack_digest,
-    compute_rejection_digest,
     compute_score_commitment,
     compute_work_commitment,
 )
-from protocols.ledger.duties import make_duty
-from protocols.ledger.model import Duty, Task
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import (
     ITEMS_MAX,
     AnyBody,
@@ -58,9 +50,7 @@ from protocols.ledger.operations.operation import (
     BidOpening,
     CommitBids,
     CommitWork,
-    Held,
     Inventory,
-    Offer,
     Operation,
     RevealBids,
     RevealWork,
@@ -79,102 +69,15 @@ from protocols.ledger.operations.votes import (
     SealAnswers,
 )
 from protocols.ledger.state import EconomyState
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.spot import list_disputes
-from protocols.ledger.task_rules.strikes import drop_struck, is_struck
 from protocols.ledger.task_rules.verification import NO_FILE
-from protocols.pbft.committee import Committee
 from protocols.tasks.votes.sealing import derive_salt
 
 
 @dataclass(frozen=True, slots=True)
-class Output:
-    """A result that the agent holds: SHA-256 and size of its bytes, and the root of a pack's items.
-    `run_us` is how long the run took, 0 if that is not known."""
-
-    digest: bytes
-    size_bytes: int
-    pack: PackRoot | None = None
-    run_us: int = field(default=0, compare=False)
-
-
-@dataclass(frozen=True, slots=True)
-class Failure:
-    """A failed run: the capability gave no result. `reason` is one word."""
-
-    reason: str
-
-
-@dataclass(frozen=True, slots=True)
-class Rejection:
-    """The capability rejected its input; `code` is the same on every honest machine."""
-
-    code: str
-
-    @property
-    def digest(self) -> bytes:
-        return compute_rejection_digest(self.code)
-
-    @property
-    def size_bytes(self) -> int:
-        return 0
-
-
-Outcome = Output | Rejection | Failure
-Outcomes = Mapping[bytes, Outcome]
-"""The outcomes of the agent's runs, by task."""
-
-
-@dataclass(frozen=True, slots=True)
-class Findings:
-    """What an agent knows beyond the committed state.
-
-    - `scores`: its scores as a judge, by task and round.
-    - `receipts`: members' receipts for the results that it delivers, by task.
-    - `beats`: the progress (ppm) of each task whose heartbeat is due now.
-    - `away`: capabilities that cannot run now, for which it does not bid.
-    - `answers`: its answers to voted tasks, packed by `protocols/tasks/votes/answers.py`.
-    - `loads`: the workload of each capability; without an entry it bids on everything.
-    - `samples`: its results in spot checks, by `spot.make_run_key`.
-    - `undelivered`: tasks whose returned files the members did not accept.
-    - `bids`, `undecided`: the bids that the owner's code has set or still owes, by task and round.
-    """
-
-    scores: Mapping[tuple[bytes, int], int | Failure] = field(default_factory=dict)
-    receipts: Mapping[bytes, tuple[bytes, ...]] = field(default_factory=dict)
-    beats: Mapping[bytes, int] = field(default_factory=dict)
-    away: frozenset[bytes] = frozenset()
-    answers: Mapping[tuple[bytes, int], bytes | Failure] = field(default_factory=dict)
-    loads: Mapping[bytes, Load] = field(default_factory=dict)
-    samples: Mapping[spot.RunName, spot.Sample | Failure] = field(default_factory=dict)
-    undelivered: frozenset[bytes] = frozenset()
-    bids: Mapping[tuple[bytes, int], int | None] = field(default_factory=dict)
-    undecided: Container[tuple[bytes, int]] = ()
-
-
-NOTHING_ELSE = Findings()
-
-
-@dataclass(frozen=True, slots=True)
-class Planner:
-    """Plans one agent's operations, given its account, its secret for salts, and its prices."""
-
-    committee: Committee
-    me: bytes
-    secret: bytes
-    strategy: Strategy
-    costs: Costs
-    strategies: Mapping[bytes, Strategy] = field(default_factory=dict)
-    """The strategies of the capabilities, by id, that do not use `strategy`."""
-    agree: Callable[[bytes], bytes] | None = None
-    """Returns the secret that this agent shares with another account. With that secret a buyer can
-    read the agent's votes before they are revealed; if `agree` is None, no buyer can.
-    """
-    resources: Resources | None = None
-    """The machine's resources. If None, the agent does not check tasks' hardware needs itself."""
-    buyers: Mapping[bytes, frozenset[bytes]] = field(default_factory=dict)
-    """By capability, the only accounts that it serves; without an entry it serves all."""
-    is_blocked: Callable[[bytes], bool] = lambda _: False
-    """Whether the node's owner has blocked an account. Unlike `buyers`, this is not published."""
+class Planner(SellerPolicy):
+    """Plans one agent's operations, at the prices of its policy."""
 
     def plan_operations(
         self,
@@ -220,8 +123,8 @@ class Planner:
         beats = _drop_none(_plan_heartbeat(duty, done, findings) for duty in due)
         bids = self._seal_bids(state, duties, submitted, findings)
         held = list(held)
-        inventory = self._take_inventory(state, due, held)
-        inventory += self._take_auction_inventory(state, pending, held)
+        inventory = inventories.list_held_for_tasks(state, due, held)
+        inventory += inventories.list_held_for_auctions(state, self.me, pending, held)
         return [
             *(RevealBids(part) for part in _split(bid_openings)),
             *work_reveals,
@@ -234,80 +137,6 @@ class Planner:
             *(CommitBids(part) for part in _split(bids)),
             *(Inventory(part) for part in _split(inventory)),
         ]
-
-    def list_quotes(self) -> list[OfferedQuote]:
-        """The price formulas for the agent's offer, one for each capability with a cost."""
-        return _drop_none(
-            make_offered_quote(id_, cost, self.strategies.get(id_, self.strategy))
-            for id_, cost in self.costs.items()
-        )
-
-    def derive_salt(self, task: bytes, round: int, kind: str) -> bytes:
-        """The HMAC-SHA256 of task, round and `kind` under the secret. `kind` is "bid", "work",
-        "score", "rng", "vote", "sample" or "recheck".
-        """
-        message = task + round.to_bytes(2) + kind.encode()
-        return hmac.digest(self.secret, message, "sha256")
-
-    def _decide(self, duty: Duty) -> int | None:
-        """The price that the agent bids for the duty's task, or None to pass. Deterministic."""
-        cost = self.costs.get(duty.capability)
-        if cost is None:
-            return None
-        strategy = self.strategies.get(duty.capability, self.strategy)
-        rng = SeededChance(self.derive_salt(duty.task, duty.round, "rng"))
-        adjusted = duty
-        price_max = U63_MAX
-        if duty.run_us:
-            adjusted = replace(duty, budget=self._stretch(duty, duty.budget))
-            price_max = duty.budget
-        price = get_price(strategy.decide(view_duty(adjusted, cost), rng))
-        if price is None:
-            return None
-        return min(price * count_priced_units(duty, cost), price_max)
-
-    def _stretch(self, duty: Duty, amount: int) -> int:
-        """The highest asking price at which the agent still accepts a payment of `amount`.
-
-        That is `amount`, or a third more if the task is priced by time: the agent's rate may have
-        risen since the task was opened.
-        """
-        cost = self.costs.get(duty.capability)
-        if duty.run_us and cost and cost.second_price:
-            return -(-amount * 4 // 3)  # rounded up
-        return amount
-
-    def is_check_paid(self, duty: Duty) -> bool:
-        """Whether the task's check fee covers this agent's price for a run. The agent does not
-        check for less. Nor does it bid for such a task, since there might be no willing checker.
-        """
-        if duty.check_fee is None:
-            return True
-        cost, rate_max = self.costs.get(duty.capability), duty.check_rate_max
-        if cost and rate_max and cost.second_price > self._stretch(duty, rate_max):
-            return False
-        ask = self._decide(replace(duty, budget=U63_MAX))
-        return ask is None or ask <= self._stretch(duty, duty.check_fee)
-
-    def is_willing(self, state: EconomyState, duty: Duty) -> bool:
-        """Whether the agent serves the task's buyer and meets its hardware needs. The committee may
-        have gone by an outdated offer, and before version 5 of the rules it checks neither.
-        """
-        allowed_buyers = self.buyers.get(duty.capability)
-        needs = state.books.tasks[duty.task].terms.needs
-        meets_needs = not needs or self.resources is None or self.resources.meets(needs)
-        is_served = allowed_buyers is None or duty.requester in allowed_buyers
-        return meets_needs and is_served and not self.is_blocked(duty.requester)
-
-    def find_refusal(self, state: EconomyState, duty: Duty) -> str | None:
-        """Why the agent refuses a duty to run a task or a sample; None if it accepts the duty."""
-        if is_struck(state.books, self.me, duty.capability):
-            return "withdrawn"  # the agent's results were found wrong, and more would be fined
-        if not self.is_willing(state, duty):
-            return "refused"
-        if duty.is_check and not self.is_check_paid(duty):
-            return "underpaid"
-        return None
 
     def _make_refusal(self, state: EconomyState, duty: Duty) -> WorkCommitment | None:
         reason = self.find_refusal(state, duty) if duty.kind in ("work", "sample") else None
@@ -377,10 +206,11 @@ class Planner:
         yield from list_possible_bids(duty)
 
     def _compute_bid_seal(self, duty: Duty, price: int, salt: bytes) -> bytes:
-        committee = self.committee
-        return compute_bid_commitment(
-            committee.network, committee.id, duty.task, duty.round, self.me, price, salt
-        )
+        return compute_bid_commitment(*self._make_context(duty.task, duty.round), price, salt)
+
+    def _make_context(self, task: bytes, round_: int) -> tuple[bytes, bytes, bytes, int, bytes]:
+        """The fields that bind a commitment to this committee, task, round and agent."""
+        return self.committee.network, self.committee.id, task, round_, self.me
 
     def _seal_work(self, duty: Duty, outcomes: Outcomes) -> WorkCommitment | None:
         outcome = outcomes.get(duty.task)
@@ -462,7 +292,7 @@ class Planner:
         return WorkCommitment(task.id, task.round, None, sample.reason)
 
     def _compute_sample_seal(self, task: Task, sample: spot.Sample) -> bytes:
-        context = (self.committee.network, self.committee.id, task.id, task.round, self.me)
+        context = self._make_context(task.id, task.round)
         return compute_work_commitment(*context, sample.root, 0, self.derive_spot_salt(task))
 
     def _open_samples(
@@ -509,11 +339,6 @@ class Planner:
         salt = self.derive_salt(duty.task, duty.round, "score")
         return ScoreOpening(duty.task, duty.round, score, salt)
 
-    def is_paid_enough(self, duty: Duty) -> bool:
-        """Whether a voted task pays enough for the agent to answer it."""
-        price = self._decide(duty)
-        return price is not None and price <= duty.budget
-
     def _plan_votes(self, duties: list[Duty], findings: Findings) -> list[AnyBody]:
         """Commit to or reveal answers to voted tasks, or decline so that another voter is drawn."""
         failures = []
@@ -548,166 +373,15 @@ class Planner:
 
     def _compute_score_seal(self, duty: Duty, score: int) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "score")
-        committee = self.committee
-        return compute_score_commitment(
-            committee.network, committee.id, duty.task, duty.round, self.me, score, salt
-        )
+        return compute_score_commitment(*self._make_context(duty.task, duty.round), score, salt)
 
     def _compute_work_seal(self, duty: Duty, output: Output | Rejection) -> bytes:
         salt = self.derive_salt(duty.task, duty.round, "work")
-        committee = self.committee
         digest = output.digest
         if isinstance(output, Output) and output.pack:
             digest = compute_pack_digest(digest, output.pack)
-        return compute_work_commitment(
-            committee.network,
-            committee.id,
-            duty.task,
-            duty.round,
-            self.me,
-            digest,
-            output.size_bytes,
-            salt,
-        )
-
-    def _take_inventory(
-        self, state: EconomyState, duties: list[Duty], held: Iterable[tuple[bytes, Operation]]
-    ) -> list[Held]:
-        inventory_duties = [duty for duty in duties if duty.kind == "inventory"]
-        if not inventory_duties:
-            return []
-        signers_by_duty: dict[Said, list[bytes]] = {}
-        for signer, operation in list_executable(state, held):
-            for duty_key in list_fulfilled((operation,)):
-                signers_by_duty.setdefault(duty_key, []).append(signer)
-        items = []
-        for duty in inventory_duties:
-            task = state.books.tasks[duty.task]
-            kinds = RESPONSES_BY_PHASE[duty.phase]
-            if state.time_ms >= task.result_due_ms:
-                # the result is due, so a heartbeat no longer counts as a response
-                kinds = tuple(kind for kind in kinds if kind != "beat")
-            responders = {
-                signer
-                for kind in kinds
-                for signer in signers_by_duty.get((kind, duty.task, duty.round), ())
-            }
-            parties = sorted(responders.intersection(task.waiting))
-            items.append(Held(duty.task, duty.round, duty.phase, tuple(parties)))
-        return items
-
-    def _take_auction_inventory(
-        self,
-        state: EconomyState,
-        pending: Sequence[Operation],
-        held: Iterable[tuple[bytes, Operation]],
-    ) -> list[Held]:
-        submitted = _list_inventories(pending)
-        return inventories.list_held(state, self.me, submitted, list_executable(state, held))
-
-
-def _list_inventories(pending: Iterable[Operation]) -> Iterator[tuple[bytes, AnyPhase]]:
-    for operation in pending:
-        if isinstance(operation.body, Inventory):
-            yield from ((item.task, item.phase) for item in operation.body.held)
-
-
-def plan_offer(
-    state: EconomyState,
-    me: bytes,
-    capabilities: tuple[OfferedCapability, ...],
-    pending: Sequence[Operation] = (),
-    quotes: Iterable[OfferedQuote] = (),
-    resources: Resources | None = None,
-    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
-) -> Offer | None:
-    """The offer that `me` must submit to sell these capabilities; None if its offer is current, or
-    it cannot offer. An agent that the committee has paused must offer again.
-    """
-    capabilities = drop_struck(state.books, me, select_offerable(state, capabilities))
-    agent = state.get_agent(me)
-    offer = make_offer(state, capabilities, quotes, resources, buyers)
-    if agent is not None:
-        offers_same = agent.capabilities == capabilities and not agent.paused
-        is_current = offers_same and are_offer_details_current(state, me, offer)
-        if agent.banned or is_current:
-            return None
-    elif not capabilities:
-        return None
-    if any(isinstance(operation.body, Offer) for operation in pending):
-        return None
-    if state.get_standing_bond(me) < state.parameters.bond_min:
-        return None
-    return offer
-
-
-def make_offer(
-    state: EconomyState,
-    capabilities: tuple[OfferedCapability, ...],
-    quotes: Iterable[OfferedQuote],
-    resources: Resources | None = None,
-    buyers: Mapping[bytes, frozenset[bytes]] | None = None,
-) -> Offer:
-    """Build an offer. It states quotes, resources and buyers only if the rules support them."""
-    if not state.committee.rules.drawn_bidders:
-        return Offer(capabilities)
-    by_id = {quote.capability: quote for quote in quotes}
-    offered_quotes = tuple(
-        by_id[capability.id] for capability in capabilities if capability.id in by_id
-    )
-    buyer_lists = (
-        (capability.id, (buyers or {}).get(capability.id, ())) for capability in capabilities
-    )
-    served = tuple(Served(id_, key) for id_, keys in buyer_lists for key in sorted(keys))
-    stated_resources = resources if resources and capabilities else UNSET
-    return Offer(
-        capabilities,
-        quotes=offered_quotes or UNSET,
-        resources=stated_resources,
-        buyers=served or UNSET,
-    )
-
-
-def are_offer_details_current(state: EconomyState, me: bytes, offer: Offer) -> bool:
-    """Whether the committee has exactly this offer's quotes, buyers and resources for `me`."""
-    agent = state.books.agents.get(me)
-    ids = {entry.id for entry in offer.capabilities}
-    quotes = (quote for quote in (agent.quotes if agent else ()) if quote.capability in ids)
-    buyers = (entry for entry in (agent.buyers if agent else ()) if entry.capability in ids)
-    resources = agent.resources if agent else None
-    if ids and resources != (offer.resources or None):
-        return False
-    return set(quotes) == set(offer.quotes or ()) and set(buyers) == set(offer.buyers or ())
-
-
-def list_work(state: EconomyState, me: bytes, outcomes: Outcomes) -> list[Duty]:
-    """The duties to run a task whose result is not in `outcomes`, also if a restart lost it."""
-    return [
-        duty
-        for duty in state.duties(me)
-        if duty.kind in ("work", "reveal_work", "deliver") and duty.task not in outcomes
-    ]
-
-
-def list_sealed_work(state: EconomyState, me: bytes) -> list[Duty]:
-    """The duties to open the results that `me` has sealed, also those that are not due yet because
-    checkers are still at work.
-    """
-    return [
-        make_duty(state.books.get_parameters(task), state.time_ms, task, "reveal_work", me)
-        for task in state.books.tasks.values()
-        if (work := task.works.get(me)) and work.commitment and work.output is None
-        if me == task.executor or not task.checking.delivers_first
-    ]
-
-
-def list_judging(state: EconomyState, me: bytes, findings: Findings) -> list[Duty]:
-    """The duties to judge a result whose score is not known yet, or was lost in a restart."""
-    return [
-        duty
-        for duty in state.duties(me)
-        if duty.kind in ("judge", "reveal_score") and (duty.task, duty.round) not in findings.scores
-    ]
+        context = self._make_context(duty.task, duty.round)
+        return compute_work_commitment(*context, digest, output.size_bytes, salt)
 
 
 def _count_committed_bids(state: EconomyState, me: bytes) -> Counter[bytes]:

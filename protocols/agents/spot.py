@@ -21,7 +21,6 @@ from econode.formats.pack_format import LEFT_OUT
 from protocols.genesis import PPM
 from protocols.ledger import sampling
 from protocols.ledger.checking.tolerance import list_dissents
-from protocols.ledger.model import Task, get_result
 from protocols.ledger.operations.operation import AnyBody
 from protocols.ledger.operations.samples import (
     OPENINGS_MAX,
@@ -31,6 +30,7 @@ from protocols.ledger.operations.samples import (
     SampleOpening,
 )
 from protocols.ledger.operations.tasks import AcceptWork
+from protocols.ledger.task_model import Task, get_result
 from protocols.ledger.task_rules.packs import summarize_leaves
 from protocols.ledger.task_rules.spot import list_disputes, make_claimed_leaf
 

@@ -28,7 +28,7 @@ from econode.formats.fuel import INCLUDED_S
 from econode.formats.pack_format import compute_item_bytes
 from identity.schema import U63_MAX
 from protocols.genesis import PPM
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.task_terms import compute_time_price
 
 KIB = 1024

@@ -15,7 +15,7 @@ from crdt.facts.resources import Amounts, Needs, is_within
 from crdt.facts.tasks import SLOTS_MAX
 from econode.formats.pack_format import compute_item_bytes
 from protocols.genesis import Parameters
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX
 
 PREFETCH_MS = 2_000

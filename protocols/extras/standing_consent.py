@@ -12,8 +12,8 @@ from crdt.facts import COMMON
 from crdt.facts.amendments import Amendment
 from protocols.ledger.books import Books
 from protocols.ledger.members.amendments import CONSENTS_MAX, check_consent, list_pending_consents
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.amendments import ConsentAmendment
+from protocols.ledger.refused import Refused
 
 DAY_MS = 86_400_000
 

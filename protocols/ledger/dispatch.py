@@ -23,10 +23,6 @@ from protocols.ledger.members import (
     upgrades,
     votes,
 )
-from protocols.ledger.model import (
-    OrderedOperation,
-    Refused,
-)
 from protocols.ledger.operations.amendments import ConsentAmendment, SetAllowance
 from protocols.ledger.operations.body import Body
 from protocols.ledger.operations.borders import ReopenBorder
@@ -52,6 +48,7 @@ from protocols.ledger.operations.operation import (
     Transfer,
     Unbond,
 )
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.payments import PayAll, Transfers
 from protocols.ledger.operations.polls import (
     CarryBallots,
@@ -78,6 +75,7 @@ from protocols.ledger.operations.variables import (
     SetVariable,
 )
 from protocols.ledger.polls import rules as polls
+from protocols.ledger.refused import Refused
 from protocols.ledger.tabs import rules as tabs
 from protocols.ledger.task_rules import (
     bidding,

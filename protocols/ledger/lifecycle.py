@@ -20,14 +20,16 @@ from protocols.ledger.auctions import phases as auctions
 from protocols.ledger.auctions import results as auction_results
 from protocols.ledger.auctions import variable_reports as reports
 from protocols.ledger.auctions.terms import LOTS_KINDS
-from protocols.ledger.books import QUEUE_CHECK_MS, Books
+from protocols.ledger.books import Books
 from protocols.ledger.cells import rules as cells
 from protocols.ledger.members import allowances, bonds, committees, votes
-from protocols.ledger.model import OrderedOperation, Refused, Task
 from protocols.ledger.operations.operation import Held, Inventory
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
+from protocols.ledger.refused import Refused
 from protocols.ledger.stages import Staged
 from protocols.ledger.tabs import rules as tabs
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules import (
     bidding,
     checks,
@@ -37,6 +39,14 @@ from protocols.ledger.task_rules import (
 )
 from protocols.ledger.task_rules.slashing import revoke_lease
 from protocols.ledger.task_rules.steps import STEPS
+from protocols.ledger.task_stages import (
+    QUEUE_CHECK_MS,
+    is_pausing,
+    join_queue,
+    last_bidding_ms,
+    set_overdue,
+    stall,
+)
 
 SETTLED_MAX = 10_000
 """With this many settlements since the last reputation snapshot, the next one is taken early,
@@ -66,18 +76,18 @@ def pass_time(books: Books) -> None:
             advance_touched(books)
             continue
         is_sold = task.stage not in ("queued", "bid_commit", "bid_reveal")
-        if not is_sold and books.time_ms >= books.last_bidding_ms(task):
+        if not is_sold and books.time_ms >= last_bidding_ms(books, task):
             bidding.fail_task(books, task)
-        elif task.stage == "queued" and books.is_pausing(task):
-            books.join_queue(task)
+        elif task.stage == "queued" and is_pausing(books, task):
+            join_queue(books, task)
         elif task.stage == "queued":
             _look_at_queued(books, task)
         elif task.overdue or not task.waiting:
             _close(books, task)
         elif not is_sold and books.time_ms < task.stage_deadline_ms:
-            books.stall(task)
+            stall(books, task)
         else:
-            books.set_overdue(task)
+            set_overdue(books, task)
             lateness.excuse(books, {*task.waiting, *books.committee.members})
         advance_touched(books)
 

@@ -19,10 +19,10 @@ from protocols.ledger.auction_model import Auction
 from protocols.ledger.auctions import variables
 from protocols.ledger.books import Books
 from protocols.ledger.members import votes
-from protocols.ledger.model import Task
 from protocols.ledger.polls import rules as polls
 from protocols.ledger.tabs import rules as tabs
 from protocols.ledger.tabs.store import HeldTabs
+from protocols.ledger.task_model import Task
 from protocols.ledger.unbondings import Unbondings
 
 PULSE_MS_MIN = 4_000

@@ -21,8 +21,12 @@ from protocols.ledger.auctions.views import (
     quote_price,
     view_auction,
 )
+from protocols.ledger.availability import get_sellers
 from protocols.ledger.books import Books, CheckReceipt
+from protocols.ledger.bridge_model import Border, Vouched
+from protocols.ledger.committee_model import Announced, Formed, Proposal
 from protocols.ledger.dispatch import execute
+from protocols.ledger.duties import Duty
 from protocols.ledger.market_model import Market, Variable
 from protocols.ledger.members import (
     accounts,
@@ -34,28 +38,17 @@ from protocols.ledger.members import (
     membership,
     votes,
 )
-from protocols.ledger.model import (
-    AgentView,
-    Announced,
-    Border,
-    Duty,
-    Formed,
-    OrderedOperation,
-    Proposal,
-    Refused,
-    Strike,
-    TaskView,
-    Vouched,
-    describe_rejections,
-    view_task,
-)
 from protocols.ledger.operations.operation import (
     AccuseCommittee,
     Operation,
 )
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
+from protocols.ledger.refused import Refused
+from protocols.ledger.seller_model import Strike
 from protocols.ledger.task_rules import bidding
 from protocols.ledger.unbondings import Unbonding
+from protocols.ledger.views import AgentView, TaskView, view_task
 from protocols.pbft.committee import Committee
 
 __all__ = ["EconomyState", "OrderedOperation"]
@@ -165,7 +158,7 @@ class EconomyState:
         membership.end_batch(books)
         if books.rules.drawn_bidders:
             # Update the roll (`roll.py`) now, before the next batch can begin a new period.
-            books.get_sellers()
+            get_sellers(books)
         facts, books.facts = tuple(books.facts), []
         return facts
 
@@ -385,3 +378,8 @@ class EconomyState:
         self.books.emit(
             Rejected(operation=ordered.digest, account=ordered.signer, reason=reason, detail=detail)
         )
+
+
+def describe_rejections(rejected: Sequence[tuple[int, str]], size_max: int) -> str:
+    """The items that were refused, as "index reason; ...", cut at `size_max` characters."""
+    return "; ".join(f"{index} {reason}" for index, reason in rejected)[:size_max]

@@ -19,9 +19,9 @@ from crdt.facts.resources import Resources, Served
 from identity import schema
 from identity.errors import InvalidSchema
 from protocols.ledger.books import Books
-from protocols.ledger.model import Agent
 from protocols.ledger.operations.operation import OPERATION_BYTES_MAX
 from protocols.ledger.roll import Entry
+from protocols.ledger.seller_model import Agent
 from protocols.ledger.sellers import make_seller
 
 COLUMN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded")

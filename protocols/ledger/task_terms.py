@@ -8,8 +8,10 @@ import msgspec
 from crdt.facts import TaskTerms, Verification
 from identity.schema import U63_MAX
 from protocols.genesis import PPM, Parameters
+from protocols.ledger.amounts import compute_share
 from protocols.ledger.checking import WAYS, read_checking
-from protocols.ledger.model import Refused, Task, compute_share
+from protocols.ledger.refused import Refused
+from protocols.ledger.task_model import Task
 from protocols.tasks.votes.answers import find_fault
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000

@@ -7,10 +7,10 @@ asks for more voters while the majority is not sure enough.
 
 from collections.abc import Callable, Iterable
 
-from protocols.ledger.model import Task
 from protocols.ledger.operations.operation import Operation
 from protocols.ledger.operations.votes import VOTES_MAX, AskedVoters, AskVoters
 from protocols.ledger.state import EconomyState
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.votes import count_room, get_place
 from protocols.tasks.votes.answers import InvalidAnswers, unpack
 from protocols.tasks.votes.fold import Vote, compute_weight, count_votes

@@ -10,10 +10,10 @@ from dataclasses import dataclass
 
 from crdt.facts import TaskTerms
 from protocols.ledger import task_terms
-from protocols.ledger.model import COMMIT_STAGES
 from protocols.ledger.operations.operation import Operation
 from protocols.ledger.operations.tasks import GiveKeys
 from protocols.ledger.state import EconomyState
+from protocols.ledger.task_model import COMMIT_STAGES
 
 
 @dataclass(frozen=True, slots=True)

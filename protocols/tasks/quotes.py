@@ -21,8 +21,8 @@ from crdt.facts.tasks import Mechanism
 from identity.errors import EconodeError
 from identity.schema import U63_MAX
 from protocols.agents.strategies import Cost, compute_ask, flatten_cost
+from protocols.ledger.amounts import compute_share
 from protocols.ledger.checking import WAYS, read_checking
-from protocols.ledger.model import compute_share
 from protocols.ledger.sampling import compute_spot_fine
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_terms import DURATION_MS_MAX, compute_escrow, compute_key_ms

@@ -27,7 +27,7 @@ from node.home.config_checks import check_config
 from node.machine import gpus
 from node.problem import Problem
 from node.schemas.needs import read_avoided, read_needs, split_needs
-from protocols.agents.plan import are_offer_details_current, make_offer
+from protocols.agents.plan_offer import are_offer_details_current, make_offer
 from protocols.agents.workload import Load, adjust_for_needs, assess
 from tests.agents.test_workload import make_duty
 from tests.ledger.rules.town import Town

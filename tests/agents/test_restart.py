@@ -14,7 +14,7 @@ from node.agents.work.executor import Executor, Failed, Limits, Reason
 from node.home.config import Config
 from node.network.replication.async_blob_store import AsyncBlobStore
 from node.network.replication.blob_store import BlobStore
-from protocols.agents.plan import Output, Rejection
+from protocols.agents.findings import Output, Rejection
 from tests.ledger.rules.town import Town
 
 RIGHT = Output(hashlib.sha256(b"right").digest(), 5)

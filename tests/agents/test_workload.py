@@ -10,7 +10,8 @@ from crdt.facts import Awarded, BidRevealed, BidsClosed, TaskTerms
 from node.agents.runs import Runs
 from node.agents.work.pace import RunTracker
 from node.agents.work.patience import repeat
-from protocols.agents.plan import Failure, Output, make_offer
+from protocols.agents.findings import Failure, Output
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.strategies import Cost, view_duty
 from protocols.agents.workload import Load, assess
 from protocols.genesis import Parameters

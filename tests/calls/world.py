@@ -26,7 +26,7 @@ from node.calls.wire import Wire
 from node.home.config import Config
 from node.pbft.account import Ordered
 from node.problem import Problem
-from node.schemas.service import Trading
+from node.schemas.status import Trading
 from node.service_set import ServiceSet
 from node.services.agreed_prices import AgreedPrices
 from node.services.readers import Readers

@@ -8,9 +8,9 @@ import pytest
 
 from devnet.byzantine import bid_dropper, copier, headlines, silent, slow_leader
 from node.pbft.driver import Driver
-from protocols.agents.plan import Failure, Output
-from protocols.ledger.model import Work
+from protocols.agents.findings import Failure, Output
 from protocols.ledger.operations.operation import BidCommitment, CommitBids
+from protocols.ledger.task_model import Work
 from protocols.messages import FetchBatches, Votes
 from protocols.pbft.core import Core
 from protocols.pbft.pool import Pool

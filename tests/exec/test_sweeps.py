@@ -24,8 +24,7 @@ from econode.exec.folders.sending.shipment import pack
 from econode.exec.formats.messages import Outcome
 from econode.exec.formats.queue_messages import Pause, Tally
 from econode.exec.formats.sweep_rules import deal
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo
+from econode.exec.pack.approval import Approver
 from node.exec.buyer.shepherd import Shepherd
 from node.exec.buyer.sweeps import Sweeps
 from node.exec.commands.own_processes import supervise
@@ -264,11 +263,9 @@ def test_a_late_seller_joins_only_if_all_files_may_go_there(tmp_path):
     with closing(Project(str(folder))) as project:
         project.history.put("sellers", {b"agreed": b"", b"less": b""})
         shipment = pack(project, consent.make_scope([hidden]), None)
-        placer = SimpleNamespace(system=SimpleNamespace(is_agreed=lambda _: False, is_likely=bool))
+        link, system = SimpleNamespace(display=None), SimpleNamespace(is_agreed=lambda _: False)
         for is_typed, expected in ((None, ["agreed"]), (True, [])):
-            job = SimpleNamespace(
-                options=Options(argv=[], system=is_typed), consent=consent, display=None
-            )
-            packer = Packer(job, placer)
+            options = Options(argv=[], system=is_typed)
+            approver = Approver(options, link, consent, None, None, system, None)
             peers = "agreed", "new", "less"
-            assert [x for x in peers if packer.may_join(Cargo(shipment, []), x)] == expected
+            assert [x for x in peers if approver.is_agreed(shipment, x)] == expected

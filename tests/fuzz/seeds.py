@@ -35,7 +35,7 @@ from identity.certificate import Certificate
 from identity.envelope import Context
 from identity.keys import compute_peer_id
 from node.network.links.circuit import write_circuit
-from node.network.links.host import make_peer_id
+from node.network.links.peer_ids import make_peer_id
 from node.network.nearby.packets import write_answer, write_question
 from protocols.ledger.evidence import Evidence, encode_file
 from protocols.ledger.proofs.archive import CertificateRecord, LogsHeader, RecordWriter

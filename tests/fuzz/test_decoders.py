@@ -29,7 +29,8 @@ NOT_FUZZED = {
     "node/network/nearby/search.py": {"find_nodes", "listen"},
     "node/network/replication/peer_logs.py": {"_handle_gossip"},
     # The address is checked, and whatever is wrong with it is one dial that fails.
-    "node/network/links/host.py": {"_connect", "_wrap_websocket", "listen"},
+    "node/network/links/host.py": {"_connect", "listen"},
+    "node/network/links/swarm.py": {"wrap_websocket"},
     # What this node wrote itself.
     "node/network/links/ipv6.py": {"serve_ipv6", "accept"},
     "node/monitoring/evidence.py": {"load"},

@@ -9,7 +9,7 @@ from devnet.sim.market.parties.workloads import Setting
 from devnet.sim.market.trial import make_plan
 from devnet.sim.market.world import MarketWorld
 from protocols.ledger.books import Books
-from protocols.ledger.model import Task
+from protocols.ledger.task_model import Task
 
 
 @pytest.mark.full

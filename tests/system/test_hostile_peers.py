@@ -20,7 +20,8 @@ from devnet.bench.overload.misdeeds import make_garbage
 from identity import envelope, keys, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, compute_peer_id, parse_peer_id
-from node.network.links.host import DialError, Host
+from node.network.links.host import Host
+from node.network.links.swarm import DialError
 from node.pbft.driver import VIOLATION_BYTES
 from node.problem import Problem
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id

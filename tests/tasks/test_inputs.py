@@ -7,7 +7,7 @@ import pytest
 
 from econode.tasks.feeder import Feeder
 from node.problem import Problem
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.tasks.commands.inputs import find_files
 from node.tasks.commands.prices import tell_unwanted
 from node.text.shell import remember_command

@@ -27,7 +27,8 @@ from identity import envelope, schema
 from identity.envelope import Context
 from identity.keys import PrivateKey, parse_peer_id
 from node.home.folder import Home
-from node.network.links.host import Host, make_peer_id
+from node.network.links.host import Host
+from node.network.links.peer_ids import make_peer_id
 from protocols.genesis import MAIN_COMMITTEE, compute_committee_id
 from protocols.ledger.operations.operation import (
     OPERATION_KIND,

@@ -13,7 +13,9 @@ from identity.keys import PrivateKey, parse_peer_id
 from node.ledger.audit.verify import make_chain
 from node.machine.clock import read_timer_ms
 from node.network.links.transport import PeerAddress, Transport
-from protocols.agents.plan import Output, Planner, plan_offer
+from protocols.agents.findings import Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import plan_offer
 from protocols.agents.strategies import STRATEGIES, Cost
 from protocols.genesis import Genesis
 from protocols.ledger.briefs.excerpt import Excerpt

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from protocols.auction.commit_reveal import compute_draw
 from protocols.ledger.auction_model import compute_auction_id
 from protocols.ledger.auctions import phases as auctions
-from protocols.ledger.model import Task, compute_task_id
+from protocols.ledger.task_model import Task, compute_task_id
 from protocols.ledger.task_rules import bidding, room
 
 

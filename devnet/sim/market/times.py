@@ -20,10 +20,12 @@ from devnet.sim.market.referee.fold import Breach
 from devnet.sim.market.referee.times import TimeReferee
 from identity import cbor
 from node.home.config import NEW_HOME
-from protocols.agents.plan import Findings, Output, Planner, make_offer
+from protocols.agents.findings import Findings, Output
+from protocols.agents.plan import Planner
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.genesis import PPM
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody, OpenTasks, TaskSpec, Transfer
 from protocols.ledger.operations.receipts import compute_digest_with_files
 from protocols.ledger.operations.tasks import AcceptWork

@@ -23,13 +23,14 @@ from devnet.vectors.generators.proofs import QUORUM, certify
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED, make_leaf
 from identity import keys, schema
 from identity.keys import PrivateKey
-from protocols.agents.plan import Failure, Findings, Outcome, Output, Planner, Rejection
+from protocols.agents.findings import Failure, Findings, Outcome, Output, Rejection
+from protocols.agents.plan import Planner
 from protocols.agents.spot import Finding, Sample, choose_item_to_prove, make_run_key
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.agents.workload import Load
 from protocols.genesis import Allotment, Genesis, Member, Parameters
 from protocols.ledger.chain import Chain
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     RECEIPT_KIND,

@@ -19,7 +19,9 @@ import msgspec
 from econode.exec import routes, transfer
 from econode.exec.checks.comparison import Result
 from econode.exec.checks.vote import Witness
+from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import Baseline
+from econode.exec.folders.sending.shipment import Shipment
 from econode.exec.formats.manifest import Entry
 from econode.exec.formats.messages import (
     BATCH_BYTES,
@@ -30,13 +32,12 @@ from econode.exec.formats.messages import (
     Order,
     Outcome,
 )
-from econode.exec.job import OpenJob
 from econode.exec.link import Link
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Cargo, Parcel
+from econode.exec.pack.payload import PackedJob, SellerPayload
 from econode.exec.place.award import LATE_SECONDS, is_late
-from econode.exec.run.project_site import order_parcel
+from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.upload import Uploader
 from econode.functions.termination import start_thread
 from econode.problem import Problem
 
@@ -99,7 +100,7 @@ class Task:
     A run sees the `common` entries, and in a sweep also its input's `own`.
     """
 
-    cargo: Cargo
+    packed_job: PackedJob
     argv: Sequence[str]
     variables: Mapping[str, str]
     common: Mapping[bytes, Entry]
@@ -110,6 +111,10 @@ class Task:
     folder: Path
     """For outputs and downloads. It is removed after the verdict."""
     stdin: SharedInput | None = None
+
+    @property
+    def shipment(self) -> Shipment:
+        return self.packed_job.shipment
 
 
 def make_output(folder: Path) -> dict[int, Path]:
@@ -137,29 +142,29 @@ def collect_result(command: RemoteCommand, outcome: Outcome, output: Mapping[int
 
 
 class SellerWitness:
-    """A seller with its parcel. If it `shows_errors`, its first run's are passed on live."""
+    """A seller with its payload. If it `shows_errors`, its first run's are passed on live."""
 
     def __init__(
         self,
-        job: OpenJob,
-        packer: Packer,
+        options: Options,
+        uploader: Uploader,
         task: Task,
-        parcel: Parcel,
+        payload: SellerPayload,
         owner: str,
         shows_errors: bool,
     ) -> None:
-        self._job = job
-        self._packer = packer
+        self._options = options
+        self._uploader = uploader
         self._task = task
-        self.parcel = parcel
-        self._cores = min(task.cores, parcel.candidate.bid.cores)
+        self.payload = payload
+        self._cores = min(task.cores, payload.candidate.bid.cores)
         self._order: Order | None = None
-        self.seller = replace(parcel.candidate.seller, on_unreachable=self._give_up)
+        self.seller = replace(payload.candidate.seller, on_unreachable=self._give_up)
         self.peer = self.seller.peer
         self.name = self.seller.name
         self.owner = owner
         self._shows_errors = shows_errors
-        self._lateness = _Lateness(job.link)
+        self._lateness = _Lateness(self.seller.link)
         self._command: RemoteCommand | None = None
         self._is_cancelled = False
 
@@ -168,12 +173,12 @@ class SellerWitness:
         if self._order is None:
             task = self._task
             seller = self.seller
-            included = self._packer.upload_surroundings(self.parcel, seller)
+            included = self._uploader.upload_surroundings(self.payload, seller)
             parts = [task.common] if task.own is None else [task.common, task.own]
-            display = self._job.display
-            self._order = order_parcel(
-                self._job,
-                self.parcel,
+            display = self.seller.link.display
+            self._order = order_payload(
+                self._options,
+                self.payload,
                 task.argv,
                 task.variables,
                 manifests=tuple(
@@ -197,7 +202,7 @@ class SellerWitness:
 
     def run(self) -> Result:
         order = self.send_files()
-        display = self._job.display
+        display = self.seller.link.display
         command = self._command = RemoteCommand(self.seller)
         folder = self._task.folder
         output = make_output(folder)
@@ -213,7 +218,7 @@ class SellerWitness:
                     if shows_errors and stream == STDERR:
                         display.write(stream, data)
 
-                command.buy(order, self._cores, self._job.options)
+                command.buy(order, self._cores, self._options)
                 on_failure.callback(command.cancel)
                 if self._is_cancelled:  # while its files were under way
                     command.cancel()

@@ -9,8 +9,7 @@ from econode.exec.display import shorten
 from econode.exec.folders.history import locate_history
 from econode.exec.folders.project import Project
 from econode.exec.formats.messages import OFFSET_PAST_LOG_END
-from econode.exec.job import get_token
-from econode.exec.link import Link
+from econode.exec.link import Link, get_token
 from econode.exec.place.system_answers import explain_detached_failure
 from econode.exec.place.vetting import vet_release
 from econode.exec.routes import SHOW, SWEEP

@@ -4,13 +4,17 @@ import os
 import re
 from collections.abc import Iterator, Sequence
 
+from econode.exec.display import Display
 from econode.exec.environments.conda.program_packages import advise_options, suggest_option
 from econode.exec.folders.git.git_stand_in import SEND_HISTORY, list_repositories
 from econode.exec.folders.scope import ExtraKind, holds_home, is_within
+from econode.exec.folders.sending.consent import Consent
 from econode.exec.formats.container_paths import HOME, is_system_path
 from econode.exec.formats.manifest import list_parents
 from econode.exec.pack.dependencies import list_runner_folders
 from econode.exec.pack.notices import Notices
+from econode.exec.pack.payload import SellerPayload
+from econode.exec.place.candidates import make_advice
 from econode.machine.cache_folder import find_model_cache
 from econode.project.filtering import Omission, judge_name
 from econode.text.wording import Text, flag
@@ -120,6 +124,17 @@ class FailureHints(Notices):
         unsent = [model for model in cached if model not in self._scan.included]
         named = [model for model in unsent if model.rpartition(b"--")[2] in text]
         return named or ([cache] if unsent and cache not in self._scan.included else [])
+
+
+def explain_systems(
+    display: Display, consent: Consent, payloads: Sequence[SellerPayload], output: bytes = b""
+) -> None:
+    """Say how the system in which a command has failed at these sellers differs from home's."""
+    if line := make_advice(consent, (each.candidate for each in payloads)).explain_failure():
+        display.print_status_once(line)
+    if system := next((each.system for each in payloads if each.system), None):
+        for line in system.explain_failure(output):
+            display.print_status_once(line)
 
 
 def _is_provided(location: bytes) -> bool:

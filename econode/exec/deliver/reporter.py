@@ -17,7 +17,7 @@ from econode.exec.folders.receiving.held import Held, get_job, list_paths
 from econode.exec.folders.receiving.placing import Report
 from econode.exec.folders.sending.shipment import Shipment
 from econode.exec.formats.manifest import Kind
-from econode.exec.job import OpenJob
+from econode.exec.link import Link
 from econode.exec.path_names import NAMES_SHOWN, PathNames, join_few
 from econode.problem import Problem
 from econode.project.filtering import RESULTS_FOLDER
@@ -283,8 +283,8 @@ class Reporter:
         return f"{line}To take the results: {command} {' '.join(map(self._names.quote, places))}"
 
 
-def make_reporter(job: OpenJob, shipment: Shipment) -> Reporter:
-    return Reporter(job.display, shipment.project, job.short_id, job.consent.working_folder)
+def make_reporter(link: Link, shipment: Shipment) -> Reporter:
+    return Reporter(link.display, shipment.project, link.short_id, shipment.scope.working_folder)
 
 
 def _join(names: set[bytes]) -> str:

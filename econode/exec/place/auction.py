@@ -9,7 +9,7 @@ from econode.exec import routes
 from econode.exec.describe.options import Options
 from econode.exec.link import Link
 from econode.exec.place import award
-from econode.exec.place.award import Demand, Offer
+from econode.exec.place.award import AssessedBid, Demand
 from econode.functions.termination import start_thread
 from econode.problem import Problem
 from econode.schemas.commands import CommandBid, CommandBids
@@ -91,7 +91,7 @@ class Ranking:
 
     def __init__(self, options: Options, response: CommandBids, ties: Ties) -> None:
         self._options = options
-        self._ties = ties
+        self.ties = ties
         cores = options.cores or response.busy_cores
         self._demand = Demand(response.core_s, cores, bool(options.bid), options.is_checked)
         bids = self._stated = response.bids
@@ -108,26 +108,26 @@ class Ranking:
         return min(filter(self._could_run, self._stated), key=self._rank, default=None)
 
     def _rank(self, bid: CommandBid) -> tuple[float, ...]:
-        is_preferred = bid.peer == (self._ties.predecessors_seller or self._ties.holder)
+        is_preferred = bid.peer == (self.ties.predecessors_seller or self.ties.holder)
         return not is_preferred, not self._is_allowed(bid), self._is_new(bid), *self._score(bid)
 
     def _is_new(self, bid: CommandBid) -> bool:
         """Whether only `--yes` or `--on` lets the seller read the project."""
-        return bid.reader != "listed" and bid.peer not in self._ties.known_sellers
+        return bid.reader != "listed" and bid.peer not in self.ties.known_sellers
 
     def _is_allowed(self, bid: CommandBid) -> bool:
-        is_first_run = not self._ties.known_sellers
-        return self._options.is_confirmed or is_first_run or bid.peer in self._ties.known_sellers
+        is_first_run = not self.ties.known_sellers
+        return self._options.is_confirmed or is_first_run or bid.peer in self.ties.known_sellers
 
-    def _make_offer(self, bid: CommandBid) -> Offer:
+    def _assess(self, bid: CommandBid) -> AssessedBid:
         upload_s = 0.0
-        if bid.peer not in self._ties.known_sellers:
+        if bid.peer not in self.ties.known_sellers:
             bytes_per_s = bid.bytes_per_s or USUAL_BYTES_PER_SECOND
-            upload_s = _SETUP_SECONDS + self._ties.project_bytes / bytes_per_s
-        return make_offer(bid, self._options.cores, upload_s)
+            upload_s = _SETUP_SECONDS + self.ties.project_bytes / bytes_per_s
+        return assess_bid(bid, self._options.cores, upload_s)
 
     def _score(self, bid: CommandBid) -> tuple[bool, float, int]:
-        score = award.compute_score(self._make_offer(bid), self._demand)
+        score = award.compute_score(self._assess(bid), self._demand)
         return not self._could_run(bid), score, -bid.idle_cores
 
     def _could_run(self, bid: CommandBid) -> bool:
@@ -137,19 +137,19 @@ class Ranking:
         """The bids for which a waiting command should leave an earlier round's winner."""
         bids = self.bids
         latest = next((x for x in bids if x.peer == winner.peer and not x.obstacle), winner)
-        current = self._make_offer(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
+        current = self._assess(winner)._replace(wait_s=max(latest.wait_s, waited_s), upload_s=0)
         return [
             bid
             for bid in bids
             if bid.peer != winner.peer
             and self._could_run(bid)
-            and award.is_worth_moving(current, self._make_offer(bid), self._demand)
+            and award.is_worth_moving(current, self._assess(bid), self._demand)
         ]
 
     def explain_win(self, winner: CommandBid) -> Text:
         if self._options.on is not None and len(self.bids) == 1:
             return "you chose it"
-        if winner.peer == self._ties.predecessors_seller:
+        if winner.peer == self.ties.predecessors_seller:
             return "it has the job before it"
         behind = self.bids[self.bids.index(winner) + 1 :]
         if not (rivals := list(filter(self._could_run, behind))):
@@ -157,14 +157,14 @@ class Ranking:
         rival = min(rivals, key=self._score)
         if self._score(rival) < self._score(winner):
             name = format_peer_name(rival.peer, rival.name)
-            is_holder = winner.peer == self._ties.holder
+            is_holder = winner.peer == self.ties.holder
             cause = "it continues from held results" if is_holder else "it has had this project"
             if not is_holder and self._is_new(rival):
                 cause = "it may read your work"
             return f"{cause}, though {name} bids better (" + flag("--on") + " sends it there)"
         if self._score(rival)[1] == self._score(winner)[1] and winner.idle_cores > rival.idle_cores:
             return "it has more idle cores"
-        return award.explain_win(self._make_offer(winner), self._make_offer(rival), self._demand)
+        return award.explain_win(self._assess(winner), self._assess(rival), self._demand)
 
     def describe_bids(self, winner: CommandBid) -> list[str]:
         """One line for each bid, the winner's first."""
@@ -172,9 +172,9 @@ class Ranking:
         return lines + [_describe(bid) for bid in self.bids if bid.peer != winner.peer]
 
 
-def make_offer(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> Offer:
+def assess_bid(bid: CommandBid, cores: int | None, upload_s: float = 0.0) -> AssessedBid:
     cores = cores or bid.idle_cores
-    return Offer(bid.rate, bid.wait_s, cores, bid.speed, upload_s, bid.reputation, bid.loss)
+    return AssessedBid(bid.rate, bid.wait_s, cores, bid.speed, upload_s, bid.reputation, bid.loss)
 
 
 def _describe(bid: CommandBid) -> str:

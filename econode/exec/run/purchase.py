@@ -1,88 +1,63 @@
-"""Sends a single command's parcel to its seller, and buys the run."""
+"""Buys a single command's run, and says where it runs, at which price, and why there."""
 
 import os
-from contextlib import suppress
 
 import msgspec
 
-from econode.exec import transfer
 from econode.exec.describe.option import Interface
+from econode.exec.describe.options import Options
 from econode.exec.folders.baseline import note_attendant, note_mcp_job
-from econode.exec.folders.project import FileChanged
 from econode.exec.formats.messages import Order
-from econode.exec.job import OpenJob
-from econode.exec.pack.packer import Packer
-from econode.exec.pack.parcel import Parcel
+from econode.exec.link import Link
+from econode.exec.pack.payload import SellerPayload
+from econode.exec.place.auction import Ranking
+from econode.exec.place.candidates import Candidate
 from econode.exec.run import standard_input
-from econode.exec.run.orders import count_cores_to_buy
-from econode.exec.run.project_site import order_parcel
+from econode.exec.run.orders import borrows_cores, count_cores_to_buy
+from econode.exec.run.project_site import order_payload
 from econode.exec.run.remote_command import RemoteCommand
+from econode.exec.run.upload import Upload
+from econode.machine.machine_size import count_cores
+from econode.schemas.commands import CommandBid
+from econode.text.quantities import format_count
+from econode.text.wording import Text, flag, join
 
-_SCANS_MAX = 3
-
-
-class Upload(msgspec.Struct, frozen=True):
-    """A parcel at its seller, with the recipes of its two manifests."""
-
-    parcel: Parcel
-    manifest: bytes
-    included: bytes
+_CLEARLY_BIGGER = 2
 
 
 class Purchase(msgspec.Struct, frozen=True):
-    parcel: Parcel
+    payload: SellerPayload
     order: Order
     command: RemoteCommand
 
 
-def upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
-    """A file may change between the scan and its upload. The project is then scanned again."""
-    for _ in range(_SCANS_MAX - 1):
-        with suppress(FileChanged):
-            return _try_upload(job, packer, parcel)
-        parcel = packer.rescan(parcel)
-    return _try_upload(job, packer, parcel)
-
-
-def _try_upload(job: OpenJob, packer: Packer, parcel: Parcel) -> Upload:
-    shipment, seller = parcel.shipment, parcel.candidate.seller
-    included = packer.upload_surroundings(parcel, seller)
-    history = shipment.project.history
-    source = shipment.open_unhashed_chunks
-    entries, root = shipment.entries.values(), shipment.scope.root
-    manifest = transfer.upload(seller, entries, source, job.display, history, root)
-    return Upload(parcel, manifest, included)
-
-
-def buy(job: OpenJob, sent: Upload, follows: bool) -> Purchase:
+def buy(options: Options, link: Link, sent: Upload, follows: bool) -> Purchase:
     """The baseline is saved first, so `econode job fetch` works even if this process is killed."""
-    options = job.options
-    shipment, candidate = sent.parcel.shipment, sent.parcel.candidate
-    has_input = not options.has_terminal and standard_input.has_input(job)
-    order = order_upload(job, sent, has_input, follows)
-    shipment.baseline.save(shipment.project.history, job.short_id)
+    shipment, candidate = sent.payload.shipment, sent.payload.candidate
+    has_input = not options.has_terminal and standard_input.has_input(options, link.display)
+    order = order_upload(options, link, sent, has_input, follows)
+    shipment.baseline.save(shipment.project.history, link.short_id)
     if not options.is_detached:
-        note_attendant(shipment.project.history, job.short_id)
+        note_attendant(shipment.project.history, link.short_id)
     if options.interface is Interface.MCP:
-        note_mcp_job(shipment.project.history, job.short_id)
+        note_mcp_job(shipment.project.history, link.short_id)
     if order.idle_s:
         from econode.exec.folders.workspace_files import note_workspace
 
-        note_workspace(shipment, job.short_id)
+        note_workspace(shipment, link.short_id)
     command = RemoteCommand(candidate.seller)
     command.buy(order, count_cores_to_buy(options, candidate.bid), options)
-    job.display.forward_signals(command.send_signal)
+    link.display.forward_signals(command.send_signal)
     if not (options.is_detached or order.idle_s):
-        job.display.announce_attended(job.link.job)
-    return Purchase(sent.parcel, order, command)
+        link.display.announce_attended(link.job)
+    return Purchase(sent.payload, order, command)
 
 
 def order_upload(
-    job: OpenJob, sent: Upload, has_input: bool = False, follows: bool = False
+    options: Options, link: Link, sent: Upload, has_input: bool = False, follows: bool = False
 ) -> Order:
     """The order of a single command, with this process's streams."""
-    options = job.options
-    terminals = [] if options.is_detached else job.display.terminals
+    terminals = [] if options.is_detached else link.display.terminals
     variables = {}
     columns = rows = 0
     if terminals:
@@ -93,9 +68,9 @@ def order_upload(
 
         rows, columns = read_size() or (0, 0)
         variables["PROMPT_TOOLKIT_NO_CPR"] = "1"  # nobody answers where the cursor is
-    return order_parcel(
-        job,
-        sent.parcel,
+    return order_payload(
+        options,
+        sent.payload,
         options.argv,
         variables,
         manifests=(sent.manifest,),
@@ -106,3 +81,39 @@ def order_upload(
         is_merged=not options.is_detached and os.path.sameopenfile(1, 2),
         size=(min(rows, 1_000), min(columns, 1_000)),
     )
+
+
+def announce_award(
+    options: Options, link: Link, ranking: Ranking, winner: Candidate, starts_later: bool
+) -> None:
+    bid, name = winner.bid, winner.seller.name
+    cores = count_cores_to_buy(options, bid)
+    where = f"will run at {name}, which is busy," if bid.wait_s else f"runs at {name}"
+    where = f"will run at {name}" if starts_later else where
+    terms = _describe_terms(bid, cores, borrows_cores(options), starts_later)
+    parts = [f"job {link.short_id} {where} " + terms, ranking.explain_win(bid)]
+    is_intended = options.on is not None or winner.terms.gpus
+    if not is_intended and (own_cores := count_cores()) >= _CLEARLY_BIGGER * bid.cores:
+        parts.append(f"this machine has {own_cores} cores, and may be quicker than {name}")
+    link.display.print_status(join("; ", [*parts, winner.describe_limits(options)]))
+
+
+def _describe_terms(bid: CommandBid, cores: int, borrows: bool, starts_later: bool = False) -> Text:
+    rate = bid.rate
+    size: Text = format_count(cores, "core")
+    price = f"{3_600 * rate * cores:,.0f} credits an hour"
+    if borrows and cores > 1:
+        size = _describe_borrowing(bid, starts_later)
+        price = f"{3_600 * rate:,.0f} credits an hour for each busy one"
+    return "on " + size + f", for {price if rate else 'free'}"
+
+
+def _describe_borrowing(bid: CommandBid, starts_later: bool) -> Text:
+    """A command starts on the cores that other work leaves, whether that gave a number or not."""
+    if starts_later or bid.wait_s or not bid.free_cores:
+        return f"those of its {bid.cores} cores that are then free"
+    size = "1 core" if bid.free_cores == 1 else f"up to {bid.free_cores} cores"
+    if bid.free_cores < bid.cores:
+        waiting = flag("--cores", bid.cores) + " waits for all"
+        return f"{size} (other work is using the rest; " + waiting + ")"
+    return size

@@ -34,12 +34,12 @@ from node.problem import Problem, not_found
 from node.services.direct_sellers import may_sell_directly
 from node.services.orders import order, require_rules
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import make_offer
+from protocols.agents.plan_offer import make_offer
 from protocols.agents.samples import Sample
 from protocols.ledger.checking import WAYS
-from protocols.ledger.model import Strike
 from protocols.ledger.named_rules import SINCE
 from protocols.ledger.operations.operation import CAPABILITIES_MAX
+from protocols.ledger.seller_model import Strike
 from protocols.ledger.task_rules.strikes import STRIKE_MS
 from protocols.tasks.task_plan import list_bidders
 

@@ -10,7 +10,7 @@ from math import inf
 import trio
 
 from node.pbft.driver import read_clock_ms
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.state import EconomyState
 
 PAUSE_SECONDS_MIN = 0.5

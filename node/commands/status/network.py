@@ -23,7 +23,7 @@ from node.tasks.commands.wait_reasons import tell_halt
 
 if TYPE_CHECKING:
     from node.home.folder import Home
-    from node.schemas.service import ModelNames, OwnTrade, Reliance, Status, Trading
+    from node.schemas.status import ModelNames, OwnTrade, Reliance, Status, Trading
 
 _MEASURE_SECONDS = 0.5
 
@@ -229,11 +229,12 @@ def dashboard(
     Example:
       econode dashboard --open
     """
-    from node.client.client import not_running
+    from node.client.http import not_running
     from node.machine.browser import open_privately
+    from node.routes import core as routes
 
     with open_client(home) as client:
-        client.health()
+        client.call(routes.HEALTH)
     node_home = open_home(home)
     url = node_home.find_dashboard()
     if url is None:

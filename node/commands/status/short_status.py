@@ -14,7 +14,7 @@ from node.commands.status.sharing_words import describe_state
 from node.exec.routes import QUEUES
 from node.monitoring.partners import routes
 from node.monitoring.partners.schemas import Pool, PoolMachine
-from node.schemas.service import Status
+from node.schemas.status import Status
 from node.tasks.jobs import routes as job_routes
 
 _MACHINES_SHOWN = 6

@@ -18,8 +18,8 @@ from node.home.ask_rules import load_rules
 from node.ledger.history import read_cost, read_own_tasks
 from node.place import NodeContext, Place
 from node.problem import Problem, not_found
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import VERIFICATIONS, TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services import once
 from node.tasks.capability_names import choose_capability, explain_pause, list_names
 from node.tasks.service import TaskService
@@ -28,6 +28,7 @@ from protocols.agents.strategies import compute_ask
 from protocols.extras.ask.choice import Request, Unfit, Way, choose
 from protocols.extras.ask.past import deserves_another, select_recent
 from protocols.extras.ask.words import explain
+from protocols.ledger.eligibility import list_eligible
 from protocols.ledger.state import EconomyState
 from protocols.tasks.leases import DURATION_MS
 from protocols.tasks.quotes import RequestedTerms
@@ -170,7 +171,7 @@ class AskService:
         for item in offered:
             supply = await gather_supply(place, item.id, item.verification)
             agents = dict.fromkeys(
-                place.chain.state.books.list_eligible(item.id, me, item.verification), 0
+                list_eligible(place.chain.state.books, item.id, me, item.verification), 0
             )
             for each in supply.sellers:
                 agents[each.key] = each.hint if each.cost is None else compute_ask(each.cost, size)

@@ -36,8 +36,8 @@ from node.pbft.account import Ordered
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection, explain_refusal
-from node.schemas.service import TaskBatch, TaskRequest
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.services import once
 from node.services.once import Begun
 from node.tasks.files.service import replicate_files
@@ -48,9 +48,9 @@ from protocols.extras.graphs.graph import GraphError, Step
 from protocols.extras.graphs.inputs import Place as At
 from protocols.extras.graphs.walk import FEES, Opening
 from protocols.ledger.checking import WAYS
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.operation import BLOB_BYTES_MAX, ITEMS_MAX, OpenTasks, TaskSpec
 from protocols.ledger.requests import parse_request
+from protocols.ledger.task_model import compute_task_id
 from protocols.ledger.task_terms import compute_escrow
 from protocols.tasks.keys import sum_key_fees
 from protocols.tasks.quotes import Quote, RequestedTerms, Supply, make_affordable_quote, make_quote

@@ -32,9 +32,9 @@ from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection
 from node.services import once
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.operation import AnyBody, Export, OpenTasks, TaskSpec
 from protocols.ledger.requests import parse_request
+from protocols.ledger.task_model import compute_task_id
 from protocols.step import Certified, Executed, Transferred
 
 logger = logging.getLogger("econode.funding")

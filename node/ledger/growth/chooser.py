@@ -22,7 +22,7 @@ from node.pbft.account import Ordered
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.refusals import Rejection
-from node.schemas.service import TaskBatch
+from node.schemas.tasks import TaskBatch
 from node.tasks.capability_names import Chosen
 from node.tasks.run_times import RunTimes
 from node.tasks.schemas import PackSize

@@ -22,12 +22,12 @@ from node.ledger.growth.grown import Funds, GrownCommittees, read_report
 from node.logger.lines import about
 from node.place import NodeContext, Place
 from node.service_set import Sample
+from protocols.ledger.committee_model import Formed
 from protocols.ledger.growth.buying import IDLE_MS, compute_withdrawal
 from protocols.ledger.growth.consent import can_export, has_joined, is_trusted, sum_credits
 from protocols.ledger.growth.forming import Founder
 from protocols.ledger.growth.load import REPORT_LOCATION, Gauge, Report, encode_load_report
 from protocols.ledger.growth.working import CommitteeChooser, plan_move
-from protocols.ledger.model import Formed
 from protocols.ledger.operations.operation import AnyBody, Bond, Export, FormCommittee
 
 logger = logging.getLogger("econode.growth")

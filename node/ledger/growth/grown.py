@@ -15,6 +15,7 @@ from identity.keys import parse_peer_id
 from node.ledger.crossings.border_state import find_obstacle
 from node.ledger.crossings.carrier import count_waiting, list_exports
 from node.place import NodeContext, Place
+from protocols.ledger.committee_model import Formed
 from protocols.ledger.growth.consent import (
     Consent,
     can_export,
@@ -23,7 +24,6 @@ from protocols.ledger.growth.consent import (
     list_grown,
 )
 from protocols.ledger.growth.load import REPORT_LOCATION, Report, decode_load_report, merge_reports
-from protocols.ledger.model import Formed
 from protocols.ledger.operations.operation import ConsentCommittee, Export
 
 STEPS = ("proposed", "consented", "sent", "bonded", "returned")

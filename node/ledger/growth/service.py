@@ -15,7 +15,7 @@ from node.ledger.growth.grown import GrownCommittees, read_report
 from node.place import NodeContext, Place
 from node.problem import Problem
 from node.schemas.committees import Committee
-from node.schemas.service import TaskBatch, TasksSubmitted
+from node.schemas.tasks import TaskBatch, TasksSubmitted
 from node.services import once
 from node.tasks.capability_names import Chosen
 from node.tasks.items import split_id

@@ -24,7 +24,7 @@ from node.commands.reading import read_id, read_peer
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.schemas.service import Committee
+    from node.schemas.committees import Committee
 
 BOND_DEFAULT = 1_000
 FREE_DEFAULT = 1_000
@@ -191,8 +191,11 @@ def reopen(
     Example:
       econode committee reopen work
     """
+    from node.ledger.crossings import routes as crossing_routes
+    from node.ledger.crossings.schemas import ReopenRequest
+
     with open_client(home, committee) as client:
-        result = client.reopen_border(name)
+        result = client.call(crossing_routes.REOPEN, ReopenRequest(neighbour=name))
     pairs = [
         (
             f"{bridge.committee} takes from {bridge.neighbour}",

@@ -10,7 +10,7 @@ from node.membership.seats.gate import Gate
 from node.membership.seats.steward import Steward
 from node.place import Place
 from node.problem import Problem, not_found
-from node.schemas.service import Executed
+from node.schemas.operations import Executed
 from protocols.membership.machines.messages import MachinesTakeSeat
 
 _READY_SECONDS = 25.0

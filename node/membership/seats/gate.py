@@ -17,7 +17,7 @@ from node.logger.lines import about
 from node.membership.seats.book import SeatBook
 from node.place import NodeContext
 from node.problem import Problem
-from node.schemas.service import Applicant
+from node.schemas.members import Applicant
 from protocols.ledger.operations.operation import JoinCommittee
 from protocols.membership.seats import FEATURE, AskSeat, Decision, TellSeat
 from protocols.messages import Submit

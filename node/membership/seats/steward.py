@@ -20,8 +20,8 @@ from node.membership.seats.book import SeatBook
 from node.membership.seats.readiness import REPORT_SECONDS, SuspendDetector
 from node.pbft.account import Ordered
 from node.place import NodeContext
+from node.schemas.operations import Executed
 from node.schemas.refusals import explain_reason
-from node.schemas.service import Executed
 from node.services.orders import order, tell_fact
 from node.services.trading import find_refusal
 from protocols.ledger.operations.seats import ConsentSeat, VoteSeats

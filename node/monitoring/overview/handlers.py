@@ -8,7 +8,7 @@ from node.grants.purse import ASKER
 from node.monitoring.overview import routes
 from node.monitoring.overview.schemas import Access
 from node.monitoring.overview.service import Overviews
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.tasks.history.service import HistoryService
 
 

@@ -16,7 +16,7 @@ from node.monitoring.overview.schemas import Concern, Overview, Period, Sold
 from node.monitoring.overview.takings import Takings
 from node.monitoring.overview.tally import compute_runway_ms, join_periods
 from node.place import NodeContext, Place
-from node.schemas.service import Task
+from node.schemas.tasks import Task
 from node.tasks.jobs.service import Jobs
 from protocols.ledger.tabs.rules import compute_payout
 

@@ -13,7 +13,7 @@ from node.membership.names.service import Naming
 from node.models.shelf import Shelf
 from node.network.peers.presence import Presence
 from node.place import NodeContext
-from node.schemas.service import Partner, PartnerList
+from node.schemas.status import Partner, PartnerList
 from node.scripts import python, wasm
 from node.services.direct_sellers import is_committee_unavailable
 from node.sharing.blocking import Blocking

@@ -15,8 +15,9 @@ import trio
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.clock import read_timer_ms
-from node.network.links.host import Host, read_public_key
+from node.network.links.host import Host
 from node.network.links.link import RESET_SECONDS_MAX
+from node.network.links.peer_ids import read_public_key
 from node.network.links.yamux import shield_for
 from protocols.network.copies import FIRST_TOKEN, NONCE_BYTES, TOKEN_BYTES, CopyCheck
 

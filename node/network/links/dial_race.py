@@ -6,8 +6,9 @@ from typing import Any
 
 import trio
 
-from node.network.links.host import DialError, Host, TurnedAway
+from node.network.links.host import Host
 from node.network.links.relayed import dial
+from node.network.links.swarm import DialError, TurnedAway
 
 HEAD_START_SECONDS = 0.25
 

@@ -30,7 +30,8 @@ from node.logger.lines import about
 from node.network.links.bans import VIOLATION
 from node.network.links.faults import Faults
 from node.network.links.gossip_control import clean
-from node.network.links.host import Host, read_public_key
+from node.network.links.host import Host
+from node.network.links.peer_ids import read_public_key
 from node.network.links.rate import RateLimit
 from node.network.links.yamux import shield_for
 

@@ -2,8 +2,8 @@
 
 `install()` applies them once and refuses another version, so that an upgrade is noticed: go through
 the table again, drop what was fixed, raise `LIBP2P_VERSION`. What a subclass can express stands in
-`node/network/links/yamux.py` (muxer), `node/network/links/host.py` (swarm, tasks) and
-`node/network/links/gossip.py` (pubsub).
+`node/network/links/yamux.py` (muxer), `node/network/links/swarm.py`, `node/network/links/host.py`
+(tasks) and `node/network/links/gossip.py` (pubsub).
 
 | symbol replaced | the trap |
 |---|---|

@@ -17,9 +17,10 @@ from node.network.links.backlog import Backlog
 from node.network.links.circuit import is_circuit
 from node.network.links.dial_race import dial_any
 from node.network.links.framing import OutQueue
-from node.network.links.host import DialError, Host, TurnedAway
+from node.network.links.host import Host
 from node.network.links.rate import Pace, RateLimit
 from node.network.links.stream import BoundedStream
+from node.network.links.swarm import DialError, TurnedAway
 from node.network.links.yamux import shield_for
 from node.text.causes import name_cause
 
@@ -284,7 +285,7 @@ class Link:
     async def _retry_direct_dials(self, host: Host) -> None:
         """Keep trying the peer's direct addresses while the link is relayed.
 
-        A direct connection closes the relayed ones (`node/network/links/host.py`), which ends this
+        A direct connection closes the relayed ones (`node/network/links/swarm.py`), which ends this
         task.
         """
         try:

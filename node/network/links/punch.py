@@ -33,7 +33,9 @@ from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.machine.ports import share_port
 from node.network.links.circuit import receive_message, send_message
-from node.network.links.host import DIAL_SECONDS_MAX, DialError, Host, make_peer_id, read_public_key
+from node.network.links.host import DIAL_SECONDS_MAX, Host
+from node.network.links.peer_ids import make_peer_id, read_public_key
+from node.network.links.swarm import DialError
 from node.network.links.wire import find_tcp
 from node.network.links.yamux import shield_for
 from node.text.causes import name_cause

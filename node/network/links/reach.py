@@ -27,11 +27,13 @@ from node.home.distance import Distance, find_distance
 from node.logger.lines import about
 from node.machine.beat import await_beat
 from node.network.links.circuit import is_circuit, receive_message, send_message, write_circuit
-from node.network.links.host import DialError, Host, read_public_key
+from node.network.links.host import Host
 from node.network.links.names import resolve
+from node.network.links.peer_ids import read_public_key
 from node.network.links.rate import RateLimit
 from node.network.links.relayed import accept, reserve
 from node.network.links.standalone_relays import StandaloneRelays
+from node.network.links.swarm import DialError
 from node.network.links.yamux import shield_for
 from protocols.bounded import put_newest
 

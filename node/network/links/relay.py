@@ -35,7 +35,8 @@ from node.home.addresses import format_tcp_address
 from node.home.config import RelaySection
 from node.logger.lines import about
 from node.network.links.circuit import STOP_PROTOCOL, receive_message, send_message
-from node.network.links.host import Host, make_peer_id, read_public_key
+from node.network.links.host import Host
+from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.rate import Pace
 from node.network.links.yamux import shield_for
 

@@ -6,10 +6,11 @@ from typing import Any
 import trio
 
 from node.network.links.circuit import write_circuit
-from node.network.links.host import DialError, Host
+from node.network.links.host import Host
 from node.network.links.link import compute_retry
 from node.network.links.relay_accounts import AccountList, send_accounts
 from node.network.links.relayed import reserve
+from node.network.links.swarm import DialError
 
 _BACKOFF_STEPS_AFTER_SUCCESS = 3
 """The backoff restarts here, so that a relay which hangs up at once is not redialled at once."""

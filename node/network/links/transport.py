@@ -34,10 +34,11 @@ from node.network.links.framing import (
     cut_frames,
 )
 from node.network.links.gossip import Gossip, GossipMessage
-from node.network.links.host import Host, ListenError, make_peer_id, read_public_key
+from node.network.links.host import Host, ListenError
 from node.network.links.ipv6 import serve_ipv6
 from node.network.links.link import RESET_SECONDS_MAX, Link, LinkInfo
 from node.network.links.observed import ExternalAddressFinder
+from node.network.links.peer_ids import make_peer_id, read_public_key
 from node.network.links.punch import PUNCH_PROTOCOL, Puncher
 from node.network.links.reach import ASK_PROTOCOL, Reach
 from node.network.links.relay import Relay, RelayLimits

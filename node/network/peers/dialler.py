@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import trio
 
-from node.network.links.host import DialError
 from node.network.links.rate import RateLimit
+from node.network.links.swarm import DialError
 from protocols.bounded import put_newest
 
 DIALS_PER_SECOND_MAX = 0.5

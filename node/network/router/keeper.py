@@ -13,7 +13,7 @@ from node.network.router.errors import FORWARD_BY_HAND, NoAnswer, RouterError
 from node.network.router.mapping import PortMapping
 from node.network.router.way import GatewayRoute, find_gateway_route
 from node.place import NodeContext
-from node.schemas.service import RouterPort
+from node.schemas.status import RouterPort
 
 if TYPE_CHECKING:
     from node.network.router.upnp import Router

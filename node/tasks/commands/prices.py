@@ -11,7 +11,7 @@ from node.text.shell import repeat_command
 
 if TYPE_CHECKING:
     from node.client.client import NodeClient
-    from node.schemas.service import Task
+    from node.schemas.tasks import Task
     from node.tasks.commands.verdicts import Terms
 
 

@@ -26,7 +26,7 @@ from node.client.client import NodeClient
 from node.client.http import explain
 from node.commands.common import MAIN, hint, open_client, open_home, render_table, shorten, show
 from node.problem import Problem
-from node.schemas.service import Task, TaskRequest
+from node.schemas.tasks import Task, TaskRequest
 from node.tasks.commands import funding
 from node.tasks.commands.batch import Batch, open_batch
 from node.tasks.commands.files import (

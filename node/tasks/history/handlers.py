@@ -10,8 +10,8 @@ from node.api.bodies import answer, give_bytes
 from node.api.checks import CommitteeName, Cursor
 from node.api.handlers.base import Handlers, handles
 from node.schemas.auction_summary import AuctionState
-from node.schemas.service import PREFIX_MIN, TASK_STATES
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import PREFIX_MIN, TASK_STATES
 from node.tasks.history import routes, schemas
 from node.tasks.history.service import HistoryService
 from protocols.genesis import MAIN_COMMITTEE

@@ -27,9 +27,9 @@ from node.services import once
 from node.services.trading import may_lack_own_operations
 from node.tasks.jobs.meanings import CapabilityName, ResolvedName
 from node.tasks.jobs.store import Job, JobStore, TaskEntry
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.operation import OpenTasks
 from protocols.ledger.requests import parse_request
+from protocols.ledger.task_model import compute_task_id
 
 _REWIND_PAGE_SIZE = 1_000
 

@@ -17,8 +17,8 @@ from identity.errors import EconodeError
 from protocols.agents.strategies import Cost
 from protocols.extras.ask.past import count_bad, expect_price, is_unrepeatable, is_unwanted
 from protocols.extras.ask.rules import Rule, Stakes
-from protocols.ledger.model import Refused
 from protocols.ledger.named_rules import SINCE
+from protocols.ledger.refused import Refused
 from protocols.ledger.state import EconomyState
 from protocols.ledger.task_rules.prices import is_halted
 from protocols.ledger.task_terms import (

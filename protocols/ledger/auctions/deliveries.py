@@ -10,11 +10,12 @@ from typing import Literal
 
 from crdt.facts.auctions import Delivered, DeliveryEnded
 from crdt.moves import COMMON
+from protocols.ledger.amounts import Part, compute_moves, compute_share
 from protocols.ledger.auction_model import Agreement, Auction
 from protocols.ledger.auctions.phases import enter_phase, remove_auction
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import Refused, compute_share
+from protocols.ledger.books import Books
 from protocols.ledger.operations.auctions import AcceptDelivery, Deliver
+from protocols.ledger.refused import Refused
 
 
 def deliver(books: Books, auction: Auction, signer: bytes, item: Deliver) -> None:

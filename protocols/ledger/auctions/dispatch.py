@@ -5,7 +5,6 @@ from protocols.ledger.auctions import deliveries
 from protocols.ledger.auctions import phases as auctions
 from protocols.ledger.auctions import solutions as auction_solutions
 from protocols.ledger.books import Books
-from protocols.ledger.model import OrderedOperation
 from protocols.ledger.operations.auctions import (
     AcceptDelivery,
     AcceptPrice,
@@ -17,6 +16,7 @@ from protocols.ledger.operations.auctions import (
     RevealAuctionBid,
 )
 from protocols.ledger.operations.operation import AnyBody
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.solutions import SubmitSolution
 
 

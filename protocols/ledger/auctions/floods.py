@@ -7,7 +7,7 @@ and may bid only once, as in a task's auction, are not limited.
 """
 
 from protocols.ledger.books import Books
-from protocols.ledger.model import Refused
+from protocols.ledger.refused import Refused
 
 
 def take_bid(books: Books, bidder: bytes) -> None:

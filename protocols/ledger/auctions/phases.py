@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterable
 
 from crdt.facts.auctions import AuctionBegan, AuctionCancelled, AuctionPhase, AuctionTerms
 from protocols.auction.commit_reveal import may_close
+from protocols.ledger.amounts import compute_moves
 from protocols.ledger.auction_model import OPEN_PHASES, Auction, compute_auction_id
 from protocols.ledger.auctions.terms import (
     SEALED_KINDS,
@@ -18,10 +19,11 @@ from protocols.ledger.auctions.terms import (
     compute_seller_deposit,
     count_awards_max,
 )
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.market_model import find_right
-from protocols.ledger.model import OrderedOperation, Refused
 from protocols.ledger.operations.auctions import CancelAuction, OpenAuction
+from protocols.ledger.operations.ordered import OrderedOperation
+from protocols.ledger.refused import Refused
 
 
 def open_auction(books: Books, ordered: OrderedOperation, body: OpenAuction) -> None:

@@ -12,8 +12,8 @@ from protocols.auction.several_lots import Candidate, judge
 from protocols.ledger.auction_model import Auction, list_opened
 from protocols.ledger.auctions.phases import enter_phase
 from protocols.ledger.books import Books
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.solutions import SubmitSolution
+from protocols.ledger.refused import Refused
 
 SOLUTIONS_MAX = 64
 """Submissions that one auction takes."""

@@ -7,8 +7,9 @@ the opener buys.
 from crdt.facts.auctions import UNITS_MAX, AuctionTerms
 from protocols.auction.clearing import has_rule
 from protocols.genesis import Parameters
-from protocols.ledger.model import Refused, compute_share
+from protocols.ledger.amounts import compute_share
 from protocols.ledger.named_rules import get_rules
+from protocols.ledger.refused import Refused
 from protocols.ledger.semantics import FIRST
 
 DURATION_MS_MAX = 30 * 24 * 3_600_000

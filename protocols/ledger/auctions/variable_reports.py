@@ -11,8 +11,8 @@ from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.ledger.auctions.variables import end_term, find_variable, settle_term
 from protocols.ledger.books import Books
 from protocols.ledger.market_model import SealedReport, Variable
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.variables import CommitReport, RevealReport
+from protocols.ledger.refused import Refused
 
 
 def commit_report(books: Books, signer: bytes, body: CommitReport) -> None:

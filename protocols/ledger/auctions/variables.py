@@ -24,16 +24,18 @@ from crdt.facts import (
 from crdt.facts.auctions import AuctionAward, AuctionTerms, Lot
 from crdt.facts.market import TermOutcome, VariableTerms
 from protocols.genesis import Parameters
+from protocols.ledger.amounts import Part, compute_moves, compute_share
 from protocols.ledger.auctions.phases import begin_auction
-from protocols.ledger.books import Books, Part, compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.market_model import (
     Variable,
     compute_right_id,
     compute_variable_id,
     find_right,
 )
-from protocols.ledger.model import OrderedOperation, Refused, compute_share
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.variables import OpenVariable, SetVariable
+from protocols.ledger.refused import Refused
 
 PHASE_MS_MAX = 30 * 24 * 3_600_000
 """Longest term, and longest phase of an auction of a right."""

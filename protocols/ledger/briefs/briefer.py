@@ -23,10 +23,10 @@ from protocols.ledger.briefs.content import (
     list_parties,
 )
 from protocols.ledger.briefs.messages import Kind, Subscribed, WantBriefs, split
-from protocols.ledger.model import Stage
 from protocols.ledger.operations.tasks import Heartbeat
 from protocols.ledger.state import EconomyState
 from protocols.ledger.statefile import dump_task
+from protocols.ledger.task_model import Stage
 from protocols.pbft.pool import Request
 from protocols.step import Send
 

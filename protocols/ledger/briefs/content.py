@@ -14,9 +14,10 @@ from identity import schema
 from identity.schema import U63, Amount, Digest, Key, TimeMs
 from protocols.ledger.amendment_model import Allowance, AmendedRates
 from protocols.ledger.books import Books
-from protocols.ledger.model import Strike, Task
 from protocols.ledger.polls.rules import list_bonded
+from protocols.ledger.seller_model import Strike
 from protocols.ledger.tabs.store import HeldTab
+from protocols.ledger.task_model import Task
 from protocols.ledger.unbondings import Unbonding
 
 OWN_BUCKETS: tuple[Bucket, ...] = ("free", "bonded", "locked", "escrow")

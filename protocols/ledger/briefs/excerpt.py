@@ -9,9 +9,10 @@ from collections.abc import Iterable
 from crdt.facts import COMMON, Bucket, Score
 from protocols.ledger.books import Books
 from protocols.ledger.briefs.content import OWN_BUCKETS, TOTAL_BUCKETS, Brief, BriefedAccount
-from protocols.ledger.model import Agent, Task
-from protocols.ledger.statefile import load_task
+from protocols.ledger.seller_model import Agent
+from protocols.ledger.statefile import load_task, restore_indexes
 from protocols.ledger.tabs.store import HeldTabs
+from protocols.ledger.task_model import Task
 from protocols.ledger.unbondings import Unbondings
 
 
@@ -70,7 +71,7 @@ class Excerpt:
             books.tasks[task.id] = task
             if task.executor is not None:
                 books.agents.setdefault(task.executor, Agent())
-        books.restore_indexes(())
+        restore_indexes(books, ())
 
 
 def _list_balances(rows: Iterable[BriefedAccount]) -> list[tuple[bytes, Bucket, int]]:

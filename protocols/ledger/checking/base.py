@@ -16,7 +16,8 @@ from protocols.ledger.refused import Refused
 
 if TYPE_CHECKING:
     from protocols.ledger.books import Books
-    from protocols.ledger.model import DutyKind, Task
+    from protocols.ledger.duties import DutyKind
+    from protocols.ledger.task_model import Task
 
 
 class Checking:

@@ -11,7 +11,7 @@ from protocols.ledger.checking.base import Checking
 
 if TYPE_CHECKING:
     from protocols.ledger.books import Books
-    from protocols.ledger.model import Task
+    from protocols.ledger.task_model import Task
 
 
 class Exact(Checking):

@@ -13,7 +13,7 @@ from protocols.ledger.refused import Refused
 
 if TYPE_CHECKING:
     from protocols.ledger.books import Books
-    from protocols.ledger.model import Task
+    from protocols.ledger.task_model import Task
 
 
 class SpotByMembers(Exact):

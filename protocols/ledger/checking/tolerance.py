@@ -20,7 +20,7 @@ from protocols.ledger.refused import Refused
 from protocols.ledger.sampling import Check, CheckState
 
 if TYPE_CHECKING:
-    from protocols.ledger.model import Task
+    from protocols.ledger.task_model import Task
 
 
 class SpotWithinTolerance(SpotByWorkers):

@@ -9,8 +9,8 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from protocols.genesis import Parameters
+from protocols.ledger.committee_model import Formed
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
-from protocols.ledger.model import Formed
 from protocols.ledger.state import EconomyState
 from protocols.pbft.committee import Committee
 

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import count
 
+from protocols.ledger.committee_model import Proposal
 from protocols.ledger.growth.consent import (
     GROWN_MAX,
     Consent,
@@ -23,7 +24,6 @@ from protocols.ledger.growth.consent import (
 )
 from protocols.ledger.growth.load import Report, count_waiting
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
-from protocols.ledger.model import Proposal
 from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
 from protocols.ledger.state import EconomyState
 

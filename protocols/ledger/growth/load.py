@@ -13,6 +13,7 @@ import msgspec
 from crdt.directory import Place
 from identity import schema
 from identity.schema import U63, CommitteeId
+from protocols.ledger.eligibility import list_eligible
 from protocols.ledger.growth.consent import Consent
 from protocols.ledger.state import EconomyState
 
@@ -59,7 +60,7 @@ def count_waiting(state: EconomyState) -> int:
     queued = (
         len(queue)
         for capability, queue in books.queue.items()
-        if books.list_eligible(capability, b"", None)
+        if list_eligible(books, capability, b"", None)
     )
     return sum(queued) + sum(task.stage in _WAITING_STAGES for task in books.tasks.values())
 

@@ -9,9 +9,9 @@ import hashlib
 from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 
+from protocols.ledger.committee_model import Formed
 from protocols.ledger.growth.consent import Consent, can_spare, has_joined, list_grown
 from protocols.ledger.growth.load import Report, count_workers
-from protocols.ledger.model import Formed
 from protocols.ledger.operations.operation import Bond, Export
 from protocols.ledger.state import EconomyState
 

@@ -18,13 +18,17 @@ from crdt.facts import (
 from identity import keys
 from identity.errors import InvalidKey
 from protocols.genesis import Founding
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.availability import set_offer
+from protocols.ledger.books import Books
 from protocols.ledger.members import inheritance
 from protocols.ledger.members.committees import FormedGenesis
 from protocols.ledger.members.fees import begin_operation, find_purse
-from protocols.ledger.model import Agent, OrderedOperation, Refused
 from protocols.ledger.operations.operation import Offer, Operation, Transfer
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.payments import PayAll, Payment, Transfers
+from protocols.ledger.refused import Refused
+from protocols.ledger.seller_model import Agent
 from protocols.ledger.task_rules import strikes
 
 ACCOUNTS_MAX = 1_000_000
@@ -171,7 +175,7 @@ def offer(books: Books, ordered: OrderedOperation, body: Offer) -> None:
         dict.fromkeys(buyer for buyer in body.buyers or () if buyer.capability in accepted_ids)
     )
     agent.resources = body.resources or None
-    books.set_offer(signer, agent)
+    set_offer(books, signer, agent)
     books.emit(
         Offered(
             agent=signer,

@@ -13,8 +13,9 @@ from crdt.facts import COMMON, Bucket
 from crdt.facts.amendments import PERIOD_MS_MIN, AllowancePaid, AllowanceSet, AllowanceTerms
 from crdt.moves import is_transit_account
 from protocols.ledger.amendment_model import Allowance
-from protocols.ledger.books import Books, compute_moves
-from protocols.ledger.model import Refused, compute_share
+from protocols.ledger.amounts import compute_moves, compute_share
+from protocols.ledger.books import Books
+from protocols.ledger.refused import Refused
 
 ALLOWANCE_DEPOSIT = 256
 ALLOWANCES_MAX, TREASURY_ALLOWANCES_MAX = 4_096, 256

@@ -21,8 +21,8 @@ from protocols.ledger.amendment_model import (
 from protocols.ledger.books import Books
 from protocols.ledger.members import allowances
 from protocols.ledger.members.upgrades import require_member
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.amendments import ConsentAmendment
+from protocols.ledger.refused import Refused
 
 CONSENT_MS = 7 * 86_400_000
 CONSENTS_MAX = 8

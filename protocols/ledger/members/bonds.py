@@ -8,9 +8,11 @@ needs as a member, or for the tasks that it was awarded, cannot be withdrawn at 
 
 from crdt.facts import Bonded, Unbonded, UnbondingBegan
 from identity.schema import U63_MAX
-from protocols.ledger.books import Books, compute_moves
-from protocols.ledger.model import OrderedOperation, Refused
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.operations.operation import Bond, Unbond
+from protocols.ledger.operations.ordered import OrderedOperation
+from protocols.ledger.refused import Refused
 from protocols.ledger.task_rules.spot_bonds import sum_at_risk
 from protocols.ledger.unbondings import Unbonding
 

@@ -33,10 +33,11 @@ from crdt.facts import (
 from crdt.heads import ForkProof, Prover, Voters, check_fork
 from identity import cbor
 from identity.errors import InvalidBytes
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
+from protocols.ledger.bridge_model import Border, BorderEpoch
 from protocols.ledger.members.accounts import check_new_account
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
-from protocols.ledger.model import Border, BorderEpoch, OrderedOperation, Refused
 from protocols.ledger.operations.operation import (
     IMPORT_EPOCHS_MAX,
     AccuseCommittee,
@@ -44,7 +45,9 @@ from protocols.ledger.operations.operation import (
     Export,
     Import,
 )
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.proofs import light
+from protocols.ledger.refused import Refused
 from protocols.pbft.committee import Committee, make_epochs
 
 EPOCHS_MAX = 4

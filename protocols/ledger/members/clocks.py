@@ -10,10 +10,11 @@ from msgspec.structs import replace
 
 from crdt.facts.times import ClockReported, TimeCorrected
 from protocols.ledger.books import Books
+from protocols.ledger.committee_model import ClockReport
 from protocols.ledger.members.upgrades import require_member
-from protocols.ledger.model import ClockReport, Refused
 from protocols.ledger.operations.members import ReportClock
 from protocols.ledger.outages import move_long_deadlines, shift
+from protocols.ledger.refused import Refused
 from protocols.pbft.clock import compute_median
 
 LEAD_MS_MIN = 86_400_000

@@ -32,9 +32,13 @@ from protocols.genesis import (
     Parameters,
     compute_formed_id,
 )
-from protocols.ledger.books import Books, compute_moves
-from protocols.ledger.model import Border, BorderEpoch, Formed, OrderedOperation, Proposal, Refused
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
+from protocols.ledger.bridge_model import Border, BorderEpoch
+from protocols.ledger.committee_model import Formed, Proposal
 from protocols.ledger.operations.operation import ConsentCommittee, FormCommittee
+from protocols.ledger.operations.ordered import OrderedOperation
+from protocols.ledger.refused import Refused
 from protocols.pbft.committee import Committee
 
 FORMED_MEMBERS_MIN = 4

@@ -10,9 +10,9 @@ from typing import Literal
 
 from crdt.facts import COMMON, FeesShared, Move
 from protocols.ledger import lateness
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.members.allowances import compute_reserve
-from protocols.ledger.model import OrderedOperation, Task
 from protocols.ledger.operations.amendments import ConsentAmendment
 from protocols.ledger.operations.members import ReportClock, VetoSuccession, VoteMember
 from protocols.ledger.operations.operation import (
@@ -25,6 +25,7 @@ from protocols.ledger.operations.operation import (
     RevealWork,
     Unbond,
 )
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.polls import CarryBallots
 from protocols.ledger.operations.samples import OpenRechecks, OpenSamples
 from protocols.ledger.operations.seats import ConsentSeat, VoteSeats
@@ -33,6 +34,7 @@ from protocols.ledger.operations.tasks import AcceptWork, GiveKeys, Heartbeat, R
 from protocols.ledger.operations.upgrades import AnnounceSemantics, ConsentUpgrade
 from protocols.ledger.operations.variables import CommitReport, RevealReport
 from protocols.ledger.operations.votes import AskVoters, OpenAnswers, SealAnswers
+from protocols.ledger.task_model import Task
 from protocols.pbft.committee import Committee
 
 ANSWERS = (

@@ -6,7 +6,7 @@ from msgspec.structs import asdict
 
 from crdt.facts import COMMON, Fact, Minted
 from crdt.facts.cells import RECORD_DEPOSIT, CellWritten, WriterNamed
-from protocols.ledger.books import compute_moves
+from protocols.ledger.amounts import compute_moves
 from protocols.ledger.cells.store import Cell, Cells
 from protocols.ledger.successor.predecessor import Predecessor
 

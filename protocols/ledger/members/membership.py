@@ -11,11 +11,13 @@ gone.
 
 from crdt.facts import EpochBegan, MemberJoined, MemberLeft
 from protocols.genesis import MEMBERS_MAX
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.members import amendments, clocks, fees, seats, upgrades, votes
-from protocols.ledger.model import OrderedOperation, Refused
 from protocols.ledger.operations.operation import JoinCommittee
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.seats import Volunteer
+from protocols.ledger.refused import Refused
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN, Committee
 
 

@@ -14,10 +14,12 @@ import msgspec
 from crdt.facts import BorderRenewed
 from identity import schema
 from protocols.ledger.books import Books
+from protocols.ledger.bridge_model import BorderEpoch, Vouched
 from protocols.ledger.members.borders import find_border, is_stale
 from protocols.ledger.members.committees import FORMED_MEMBERS_MIN
-from protocols.ledger.model import BorderEpoch, OrderedOperation, Refused, Vouched
 from protocols.ledger.operations.borders import ReopenBorder
+from protocols.ledger.operations.ordered import OrderedOperation
+from protocols.ledger.refused import Refused
 from protocols.pbft.committee import Committee
 
 

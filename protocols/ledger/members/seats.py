@@ -15,11 +15,12 @@ from msgspec.structs import replace
 from crdt.facts import MemberJoined, MemberLeft
 from crdt.facts.seats import SeatConsented, SeatRequested, SeatRequestEnded, SeatsVoted
 from protocols.genesis import MEMBERS_MAX
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.members import upgrades
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.operation import JoinCommittee
 from protocols.ledger.operations.seats import ConsentSeat, Volunteer, VoteSeats
+from protocols.ledger.refused import Refused
 from protocols.ledger.seat_model import Applicant, SeatVote
 from protocols.pbft.committee import BYZANTINE_MEMBERS_MIN
 

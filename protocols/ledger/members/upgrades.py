@@ -8,8 +8,10 @@ epoch's members has announced the version: the others could not execute what fol
 
 from crdt.facts import SemanticsAnnounced, UpgradeConsented
 from protocols.ledger.books import Books
-from protocols.ledger.model import Announced, OrderedOperation, Refused
+from protocols.ledger.committee_model import Announced
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.upgrades import AnnounceSemantics, ConsentUpgrade
+from protocols.ledger.refused import Refused
 from protocols.ledger.semantics import FIRST
 from protocols.pbft.committee import compute_quorum
 

@@ -18,11 +18,13 @@ from msgspec.structs import replace
 
 from crdt.facts import AccountSucceeded, MemberLeft, MemberVoted
 from crdt.facts.members import SuccessionBegan, SuccessionCancelled
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.members import allowances, seats, upgrades
-from protocols.ledger.model import OrderedOperation, Refused
 from protocols.ledger.operations.members import TakePlace, VoteMember
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.polls import rules as polls
+from protocols.ledger.refused import Refused
 from protocols.ledger.seat_model import Succession
 
 VETO_MS = 7 * 86_400_000

@@ -20,8 +20,9 @@ from crdt.facts.polls import (
     PollOpened,
     VotersEnrolled,
 )
-from protocols.ledger.books import Books, compute_moves
-from protocols.ledger.model import OrderedOperation, Refused
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.polls import (
     CarryBallots,
     NameDelegate,
@@ -37,6 +38,7 @@ from protocols.ledger.polls.model import (
     count,
     is_valid,
 )
+from protocols.ledger.refused import Refused
 
 POLL_DEPOSIT = 1_000
 VOTER_DEPOSIT = 16

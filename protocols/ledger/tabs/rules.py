@@ -19,10 +19,12 @@ from crdt.moves import is_transit_account
 from identity.errors import InvalidBytes
 from protocols.calls.rates import MICRO, round_up
 from protocols.calls.tabs import PURPOSE, Terms, read_cover
-from protocols.ledger.books import Books, compute_moves
+from protocols.ledger.amounts import compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.cells import rules as cells
-from protocols.ledger.model import OrderedOperation, Refused
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.tabs import ClaimTab, CloseTab, FundTab
+from protocols.ledger.refused import Refused
 from protocols.ledger.tabs.store import HeldTab
 
 TERM_MS = 86_400_000

@@ -5,8 +5,9 @@ bidders that did not reveal their bids are fined.
 """
 
 from crdt.facts import COMMON, Move
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import Task, compute_share
+from protocols.ledger.amounts import Part, compute_moves, compute_share
+from protocols.ledger.books import Books
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.slashing import compute_fine_moves
 from protocols.ledger.task_rules.spot_bonds import note_award
 

@@ -9,8 +9,10 @@ from collections.abc import Sequence
 from msgspec import UNSET
 
 from crdt.facts import Move, PoolOpened, PoolSplit, TaskEnded
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import Pool, Task, TaskOutcome
+from protocols.ledger.amounts import Part, compute_moves
+from protocols.ledger.books import Books
+from protocols.ledger.task_model import Pool, Task, TaskOutcome
+from protocols.ledger.task_stages import remove_task
 
 
 def open_pool(books: Books, requester: bytes, amount: int, tasks: Sequence[bytes]) -> None:
@@ -47,7 +49,7 @@ def end_task(
             task=task.id, outcome=outcome, output=output, deserted=deserted or UNSET, moves=moves
         )
     )
-    books.remove_task(task)
+    remove_task(books, task)
     if task.pool is None:
         return
     pool = books.pools[task.pool]

@@ -4,8 +4,9 @@ replayed."""
 from typing import Literal
 
 from protocols.ledger.books import Books
-from protocols.ledger.model import Task
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.retries import list_askable
+from protocols.ledger.task_stages import lone_bidding_ms
 
 Invited = dict[bytes, int] | Literal["failed", "blocked", "full"]
 """The bidders of a round with their weights, or why it does not begin."""
@@ -39,7 +40,7 @@ def invite_all(books: Books, task: Task) -> Invited:
     auctions_max = min(sorted(free_slots)[-2:])
     unpaused_count = sum(not books.agents[key].paused for key in eligible)
     is_second_busy = len(invited) < min(2, unpaused_count)
-    awaits_second_bidder = is_second_busy and books.time_ms < books.lone_bidding_ms(task)
+    awaits_second_bidder = is_second_busy and books.time_ms < lone_bidding_ms(books, task)
     if awaits_second_bidder or len(books.bidding) >= auctions_max:
         return "full"
     task.round += 1

@@ -6,13 +6,17 @@ The lease is the time that the seller (`executor`) may take.
 from crdt.facts import AgreementCancelled
 from protocols.genesis import PPM
 from protocols.ledger import lateness
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import OrderedOperation, Refused, Task, compute_share
+from protocols.ledger.amounts import Part, compute_moves, compute_share
+from protocols.ledger.books import Books
+from protocols.ledger.operations.ordered import OrderedOperation
 from protocols.ledger.operations.tasks import Beat, CancelTask
+from protocols.ledger.refused import Refused
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules import checks, metering, outputs
 from protocols.ledger.task_rules.bidding import find_round, return_deposits
 from protocols.ledger.task_rules.checks import BEATS_PER_INTERVAL_MAX
 from protocols.ledger.task_rules.endings import end_task
+from protocols.ledger.task_stages import enter_stage
 from protocols.ledger.task_terms import compute_beat_ms, compute_lease_ms
 
 
@@ -39,7 +43,7 @@ def hear_beat(books: Books, signer: bytes, item: Beat) -> None:
         raise Refused("progress_goes_back")
     task.beat_ms = books.time_ms
     task.progress_ppm = item.progress_ppm
-    books.enter_stage(task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
+    enter_stage(books, task, "lease", (signer,), min(interval_ms, end_ms - books.time_ms))
     checks.emit_heartbeat(books, task, task.stage_deadline_ms)
 
 

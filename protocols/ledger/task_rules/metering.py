@@ -17,9 +17,10 @@ from crdt.facts import Metered
 from crdt.facts.tasks import PackRoot
 from identity.schema import U63_MAX
 from protocols.genesis import PPM
-from protocols.ledger.books import Books, Part
-from protocols.ledger.model import Reading, Task
+from protocols.ledger.amounts import Part
+from protocols.ledger.books import Books
 from protocols.ledger.sampling import WORKERS_DRAWN
+from protocols.ledger.task_model import Reading, Task
 from protocols.ledger.task_rules.packs import prorate
 from protocols.ledger.task_rules.room import is_handpicked, measure_item
 from protocols.ledger.task_terms import (

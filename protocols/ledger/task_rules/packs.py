@@ -16,7 +16,8 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from protocols.genesis import PPM
 from protocols.ledger.checking import read_checking
-from protocols.ledger.model import Refused, Task, Work
+from protocols.ledger.refused import Refused
+from protocols.ledger.task_model import Task, Work
 
 
 def check_pack_terms(terms: TaskTerms) -> None:

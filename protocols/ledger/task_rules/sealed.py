@@ -13,9 +13,11 @@ seller (`executor`) must lose nothing, and the buyer must gain nothing:
 """
 
 from crdt.facts import COMMON, KeyGiven, KeyWithheld
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import COMMIT_STAGES, Refused, Task
+from protocols.ledger.amounts import Part, compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.operations.tasks import TaskKey
+from protocols.ledger.refused import Refused
+from protocols.ledger.task_model import COMMIT_STAGES, Task
 from protocols.ledger.task_rules import metering
 from protocols.ledger.task_rules.bidding import begin_lease, find_round
 from protocols.ledger.task_rules.checks import reschedule

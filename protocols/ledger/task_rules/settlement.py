@@ -21,8 +21,9 @@ from crdt.facts import COMMON, Accepted, Grade, InputRejected, Move, Settled, Un
 from crdt.facts.tasks import PackRoot
 from crdt.reputation import compute_allowance
 from protocols.genesis import PPM, Parameters
-from protocols.ledger.books import Books, compute_moves
-from protocols.ledger.model import Task, compute_share, get_result
+from protocols.ledger.amounts import compute_moves, compute_share
+from protocols.ledger.books import Books
+from protocols.ledger.task_model import Task, get_result
 from protocols.ledger.task_rules import metering, packs, strikes
 from protocols.ledger.task_rules.bidding import retry_task
 from protocols.ledger.task_rules.checks import note_refusal

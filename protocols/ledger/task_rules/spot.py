@@ -26,14 +26,17 @@ from econode.formats.pack_format import LEFT_OUT, OUTPUT, REJECTED
 from protocols.auction.commit_reveal import compute_work_commitment
 from protocols.genesis import PPM
 from protocols.ledger import sampling
-from protocols.ledger.books import Books, Part, compute_moves
-from protocols.ledger.model import REVEAL_STAGES, Refused, Task, Work
+from protocols.ledger.amounts import Part, compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.operations.samples import RecheckOpening, SampleOpening
+from protocols.ledger.refused import Refused
+from protocols.ledger.task_model import REVEAL_STAGES, Task, Work
 from protocols.ledger.task_rules import metering, outputs, settlement, strikes, verification
 from protocols.ledger.task_rules.bidding import find_round, retry_task
 from protocols.ledger.task_rules.checks import note_refusal
 from protocols.ledger.task_rules.sealed import end_withheld, may_agree
 from protocols.ledger.task_rules.slashing import pause, slash
+from protocols.ledger.task_stages import enter_stage
 from protocols.ledger.task_terms import (
     compute_accept_ms,
     compute_check_fee,
@@ -248,7 +251,7 @@ def evaluate_workers(books: Books, task: Task) -> None:
         if not task.spot.disputed and _request_rechecks(books, task, votes, tuple(votes)):
             return
         duration_ms = compute_accept_ms(books.get_parameters(task), task.terms)
-        books.enter_stage(task, "acceptance", (task.requester,), duration_ms)
+        enter_stage(books, task, "acceptance", (task.requester,), duration_ms)
         due_ms = task.stage_deadline_ms
         books.emit(
             ItemsDisputed(task=task.id, round=task.round, items=(*votes,), deadline_ms=due_ms)

@@ -7,7 +7,7 @@ from typing import get_args
 
 from crdt.facts import Phase
 from protocols.ledger.books import Books
-from protocols.ledger.model import REVEAL_STAGES, Stage, Task
+from protocols.ledger.task_model import REVEAL_STAGES, Stage, Task
 from protocols.ledger.task_rules import (
     bidding,
     outputs,

@@ -13,9 +13,11 @@ import msgspec
 
 from crdt.facts import OfferedCapability, Outvoted
 from protocols.genesis import PPM
+from protocols.ledger.availability import set_offer
 from protocols.ledger.books import Books
-from protocols.ledger.model import Strike, Task
 from protocols.ledger.sampling import FINE_MULTIPLE
+from protocols.ledger.seller_model import Strike
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.slashing import compute_fine_moves
 from protocols.ledger.task_terms import compute_check_fee
 
@@ -68,7 +70,7 @@ def fine(books: Books, task: Task, fault: Fault) -> None:
         remaining = tuple(
             offered for offered in agent.capabilities if offered.id != task.capability
         )
-        books.set_offer(party, replace(agent, capabilities=remaining))
+        set_offer(books, party, replace(agent, capabilities=remaining))
     moves = compute_fine_moves(books, party, fault.due)
     books.emit(
         Outvoted(

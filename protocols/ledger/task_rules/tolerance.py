@@ -34,14 +34,17 @@ from crdt.facts.samples import (
 from econode.formats.pack_format import LEFT_OUT
 from protocols.genesis import PPM
 from protocols.ledger import sampling
-from protocols.ledger.books import Books, Part, compute_moves
+from protocols.ledger.amounts import Part, compute_moves
+from protocols.ledger.books import Books
 from protocols.ledger.checking.tolerance import list_dissents
-from protocols.ledger.model import Refused, Task, get_result
 from protocols.ledger.operations.tasks import AcceptWork
+from protocols.ledger.refused import Refused
 from protocols.ledger.sampling import Check, CheckState
+from protocols.ledger.task_model import Task, get_result
 from protocols.ledger.task_rules import metering, outputs, settlement, verification
 from protocols.ledger.task_rules.bidding import find_round
 from protocols.ledger.task_rules.room import is_handpicked
+from protocols.ledger.task_stages import enter_stage
 from protocols.ledger.task_terms import compute_check_fee, compute_executor_escrow
 
 _NEXT_STATES: dict[CheckState, tuple[CheckState, CheckState, CheckState]] = {
@@ -142,7 +145,7 @@ def _decide(books: Books, task: Task) -> None:
     if pending := list_pending_checks(task):
         task.answer_ppm = None
         duration_ms = task.checking.opening_phases * books.get_parameters(task).delivery_phase_ms
-        books.enter_stage(task, "acceptance", (_choose_comparer(task),), duration_ms)
+        enter_stage(books, task, "acceptance", (_choose_comparer(task),), duration_ms)
         items = tuple(sorted({check.item for check in pending}))
         due_ms = task.stage_deadline_ms
         books.emit(ItemsDisputed(task=task.id, round=task.round, items=items, deadline_ms=due_ms))

@@ -7,8 +7,9 @@ from msgspec.structs import replace
 
 from crdt.facts.resources import AVOIDED_MAX
 from protocols.ledger.books import Books
-from protocols.ledger.model import Task
+from protocols.ledger.eligibility import list_eligible, select_able
 from protocols.ledger.operations.operation import TaskSpec
+from protocols.ledger.task_model import Task
 from protocols.ledger.task_rules.room import can_be_checked
 
 TASKS_PER_COPY = 10
@@ -37,8 +38,8 @@ def find_obstacle(books: Books, task: Task) -> str:
     """Why a task cannot have a copy; empty if it can. A copy needs one further seller."""
     if task.items > 1 or task.terms.votes:
         return "packs and votes get no second copy"
-    sellers = books.list_eligible(task.capability, task.requester, task.terms.verification)
-    sellers = books.select_able(sellers, task.capability, task.terms)
+    sellers = list_eligible(books, task.capability, task.requester, task.terms.verification)
+    sellers = select_able(books, sellers, task.capability, task.terms)
     first_seller = task.executor or min(sellers, default=b"")  # before the award, assume one
     avoided = (*(task.terms.avoid or ()), first_seller)
     copy = dataclasses.replace(task, terms=replace(task.terms, avoid=avoided))

@@ -12,7 +12,7 @@ from devnet.sim.queues import liars
 from devnet.sim.queues import sweeps as simulation
 from econode.exec.formats.messages import Outcome
 from econode.exec.formats.queue_messages import Tally
-from econode.exec.place.award import Demand, Offer, compute_score
+from econode.exec.place.award import AssessedBid, Demand, compute_score
 from econode.exec.sweeps.detached import _Detacher
 from identity.schema import U63_MAX
 from node.exec.buyer.shepherd import Shepherd
@@ -37,7 +37,7 @@ def judge(tallies, credits, me=ME, now_ms=0):
 
 def score(verdict, price=1.0, is_checked=False):
     reputation = verdict.masses.score_ppm() / PPM
-    offer = Offer(0.1 * price, reputation=reputation, loss=verdict.loss_ppm / PPM)
+    offer = AssessedBid(0.1 * price, reputation=reputation, loss=verdict.loss_ppm / PPM)
     return compute_score(offer, Demand(is_checked=is_checked))
 
 

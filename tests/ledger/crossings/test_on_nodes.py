@@ -13,10 +13,11 @@ from identity import envelope, schema
 from identity.certificate import Certificate
 from identity.keys import PrivateKey, compute_peer_id
 from node.home.config import Capability
+from node.ledger.crossings import routes as crossing_routes
 from node.ledger.crossings.schemas import Stage
 from node.ledger.funding_notes import STAGES
 from node.problem import Problem
-from node.schemas.service import TaskRequest
+from node.schemas.tasks import TaskRequest
 from protocols.ledger.operations.operation import (
     OPERATION_KIND,
     STATEMENT_EPOCH,
@@ -234,7 +235,11 @@ def test_a_halted_committee_stops_no_other_and_a_killed_node_finishes_what_it_be
         for f in e.facts
         if isinstance(f, TaskOpened) and f.requester == sender.key.public
     ]
-    noted = [t for f in sender.client.at("work").fundings().fundings for t in f.tasks]
+    noted = [
+        t
+        for f in sender.client.at("work").call_pages(crossing_routes.FUNDINGS, "fundings").fundings
+        for t in f.tasks
+    ]
     assert sorted(opened) == sorted(noted)
     assert len(set(opened)) == len(opened)
     check_conservation(town)

@@ -19,8 +19,8 @@ from node.ledger.growth.grower import Grower
 from node.ledger.growth.grown import GrownCommittees
 from node.ledger.growth.service import SpreadService
 from node.problem import Problem
-from node.schemas.service import TaskBatch, TaskRequest, TasksSubmitted
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch, TaskRequest, TasksSubmitted
 from node.tasks.capability_names import Chosen
 from protocols.agents.price_list import PRICES, encode_prices
 from protocols.agents.strategies import Cost

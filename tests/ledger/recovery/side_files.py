@@ -34,7 +34,6 @@ from node.tasks.jobs.service import Jobs
 from protocols.calls import accounts
 from protocols.calls.rates import MICRO
 from protocols.ledger import returns
-from protocols.ledger.model import compute_task_id
 from protocols.ledger.operations.cells import Prepay
 from protocols.ledger.operations.operation import (
     Bond,
@@ -45,6 +44,7 @@ from protocols.ledger.operations.operation import (
     Transfer,
 )
 from protocols.ledger.operations.tabs import ClaimTab, FundTab
+from protocols.ledger.task_model import compute_task_id
 from protocols.pbft.submitter import Submitter
 from tests.waiting import until
 

@@ -8,6 +8,7 @@ import pytest
 
 from identity.keys import PrivateKey, dump_private_key
 from node.home.config_edits import set_key
+from node.membership.invitations import routes as invitation_routes
 from tests.membership.invitations.test_up_on_nodes import find_line
 from tests.system.network import RealNode, wait_reached, wait_until
 from tests.system.page_steps import do, make_address
@@ -89,7 +90,7 @@ def test_the_founder_returns_from_its_key_and_a_split_is_ended(pair, tmp_path):
     wait_reached(ann, do(bob, "stake", "transfer", ann.peer_id, 1)["position"])
     assert bob.verify()["valid"]
     assert "reader_failed" not in bob.read_log()
-    assert ann.client.invitations.list().invitations == ()
+    assert ann.client.call_pages(invitation_routes.LIST, "invitations").invitations == ()
 
 
 @pytest.mark.timeout(600)

@@ -8,7 +8,7 @@ from crdt.log import compute_root
 from econode.formats.pack_format import LEFT_OUT, OUTPUT
 from identity.keys import PrivateKey
 from protocols.agents import spot
-from protocols.agents.plan import Failure, Output
+from protocols.agents.findings import Failure, Output
 from protocols.ledger.operations.operation import Bond, Transfer
 from protocols.ledger.task_rules.packs import summarize_leaves
 from tests.ledger.rules.town import HOUR_MS, Town

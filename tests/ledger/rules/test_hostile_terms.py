@@ -3,7 +3,7 @@
 import pytest
 
 from crdt import facts
-from protocols.agents.plan import Failure
+from protocols.agents.findings import Failure
 from protocols.ledger.operations.operation import Bond, Transfer
 from protocols.ledger.task_rules.checks import has_refused
 from tests.ledger.rules.town import Town

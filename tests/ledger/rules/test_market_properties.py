@@ -9,7 +9,6 @@ from crdt.facts import AuctionBegan, MarketHalted, MarketReopened, PricePosted, 
 from protocols.auction.commit_reveal import compute_report_commitment
 from protocols.ledger.auctions.floods import forget_idle, take_bid
 from protocols.ledger.auctions.variables import is_in_domain
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.auctions import CommitAuctionBid, RevealAuctionBid
 from protocols.ledger.operations.variables import (
     CommitReport,
@@ -17,6 +16,7 @@ from protocols.ledger.operations.variables import (
     RevealReport,
     SetVariable,
 )
+from protocols.ledger.refused import Refused
 from protocols.ledger.task_rules.prices import BUCKETS_MAX, compute_price, note_award, pass_time
 from tests.ledger.rules.auction_commands import parse_bid, seal_bid
 from tests.ledger.rules.market_commands import make_variable

@@ -12,7 +12,7 @@ from econode.formats import pack_format
 from econode.formats.pack_format import LEFT_OUT, OUTPUT, PACK_ITEMS_MAX, REJECTED
 from identity.errors import InvalidSchema
 from protocols.agents.answering import select_offerable
-from protocols.agents.plan import Output
+from protocols.agents.findings import Output
 from protocols.ledger.operations.operation import Offer, Operation
 from protocols.ledger.semantics import check_operation
 from protocols.tasks.pack_sizes import MeasuredTask, choose_pack_size

@@ -13,9 +13,9 @@ from devnet.vectors.scenarios import payments
 from identity.errors import InvalidSchema
 from protocols.genesis import PPM
 from protocols.ledger import statefile
-from protocols.ledger.model import Refused
 from protocols.ledger.operations.operation import Offer, OpenTasks, Operation
 from protocols.ledger.operations.tasks import CancelTask
+from protocols.ledger.refused import Refused
 from protocols.ledger.semantics import check_operation
 from protocols.ledger.task_rules import metering
 from protocols.ledger.task_terms import check_terms

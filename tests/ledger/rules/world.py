@@ -9,7 +9,8 @@ from msgspec import UNSET
 from crdt.facts import Fact, OfferedCapability, TaskTerms, Verification
 from identity import cbor, keys, schema
 from identity.errors import InvalidSchema
-from protocols.agents.plan import Failure, Findings, Output, Planner
+from protocols.agents.findings import Failure, Findings, Output
+from protocols.agents.plan import Planner
 from protocols.agents.strategies import Cost, cost_plus
 from protocols.genesis import Allotment, Genesis, Member, Parameters, compute_committee_id
 from protocols.ledger.operations.operation import (

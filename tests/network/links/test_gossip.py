@@ -15,8 +15,8 @@ from libp2p.security.noise.pb import noise_pb2
 
 from node.network.links import libp2p_shims
 from node.network.links.gossip import GOSSIP_BYTES_MAX, PUBLISH_BURST_MAX, GossipMessage, RateLimit
-from node.network.links.host import read_public_key
 from node.network.links.libp2p_shims import GOSSIP_OUTBOUND_BYTES_MAX, CountedRpcQueue
+from node.network.links.peer_ids import read_public_key
 from node.network.links.transport import Transport
 from tests.network.links.linking import address_of, make, running
 from tests.waiting import until

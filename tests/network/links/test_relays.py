@@ -20,10 +20,10 @@ from node.network.links.circuit import (
     send_message,
     write_circuit,
 )
-from node.network.links.host import DialError
 from node.network.links.link import AWAY_SECONDS, Link
 from node.network.links.relay import PLACE_SECONDS, RelayLimits
 from node.network.links.relayed import compute_renewal_delay, wrap
+from node.network.links.swarm import DialError
 from node.network.links.transport import PeerAddress
 from tests.network.links.linking import address_of, exchange, find_link, make, running
 from tests.waiting import until

@@ -6,9 +6,10 @@ import pytest
 import trio
 
 from node.network.links.faults import Faults
-from node.network.links.host import STREAM_OPEN_SECONDS_MAX, DialError
+from node.network.links.host import STREAM_OPEN_SECONDS_MAX
 from node.network.links.link import AWAY_SECONDS, Link
 from node.network.links.side_streams import SideStreams
+from node.network.links.swarm import DialError
 
 PEER = bytes(32)
 

@@ -7,10 +7,10 @@ import pytest
 
 from identity import schema
 from identity.keys import PrivateKey, compute_peer_id
-from node.network.links.host import DialError
 from node.network.links.relay import RelayLimits
 from node.network.links.relay_accounts import LISTED_ACCOUNTS_MAX, AccountList
 from node.network.links.relay_server import serve_relay
+from node.network.links.swarm import DialError
 from node.network.links.transport import PeerAddress, Transport
 from node.network.peers.relays import RelayChoice
 from protocols.genesis import Genesis, Member

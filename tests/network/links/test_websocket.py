@@ -18,8 +18,10 @@ from econode.text.quantities import Unclear
 from node.home.addresses import check_dialable, parse_websocket
 from node.home.config_file import load_config
 from node.membership.invitations.founding import read_founders
-from node.network.links import accounts, host, websocket
-from node.network.links.host import DialError, ListenError, make_peer_id
+from node.network.links import accounts, host, swarm, websocket
+from node.network.links.host import ListenError
+from node.network.links.peer_ids import make_peer_id
+from node.network.links.swarm import DialError
 from node.network.links.transport import Inbound, PeerAddress
 from node.network.links.web_dial import find_proxy
 from node.network.links.websocket import Framing
@@ -170,7 +172,7 @@ def test_which_addresses_go_through_the_proxy(monkeypatch):
 
 
 async def test_unfinished_requests_count_as_handshakes_and_a_browser_is_told(monkeypatch):
-    monkeypatch.setattr(host, "PENDING_PER_ADDRESS_MAX", 4)
+    monkeypatch.setattr(swarm, "PENDING_PER_ADDRESS_MAX", 4)
     node, worker = make(1, WS), make(2, [])
     async with running(node, worker), contextlib.AsyncExitStack() as stack:
         connect = partial(trio.open_tcp_stream, "127.0.0.1", _read_port(node))

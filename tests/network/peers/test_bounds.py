@@ -10,7 +10,7 @@ from identity.keys import PrivateKey
 from node.machine.clock import read_clock_ms
 from node.network.links import address_book
 from node.network.links.address_book import AddressBook, Standing
-from node.network.links.host import DialError
+from node.network.links.swarm import DialError
 from node.network.peers import dialler
 from protocols.network.addresses import AddressRecord, sign_record
 

@@ -6,8 +6,8 @@ from collections.abc import Collection, Iterable
 from node.extras.auctions.schemas import AuctionState
 from node.pages import parse_place
 from node.problem import not_found
-from node.schemas.service import Task
 from node.schemas.task_options import TaskState
+from node.schemas.tasks import Task
 from node.tasks.history import schemas
 from tests.extras.auctions.fake import FakeAuctions
 

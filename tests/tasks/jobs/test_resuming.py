@@ -16,8 +16,8 @@ from econode.formats.pack_format import OUTPUT, encode_results
 from econode.schemas.jobs import JobOrder, JobTask
 from econode.work import _make_input_digester
 from node.problem import Problem
-from node.schemas.service import TaskBatch
 from node.schemas.task_options import TaskOptions
+from node.schemas.tasks import TaskBatch
 from node.services import once
 from node.tasks import submitter
 from node.tasks.jobs.service import Jobs

@@ -7,7 +7,7 @@ import pytest
 
 from econode.schemas.jobs import JobOrder, JobTask
 from node.problem import Problem
-from node.schemas.service import TaskBatch, TaskRequest
+from node.schemas.tasks import TaskBatch, TaskRequest
 from node.tasks import versions
 from node.tasks.capability_names import Chosen
 from node.tasks.jobs.meanings import CapabilityLookup

@@ -14,8 +14,8 @@ from devnet.sim.market.parties import tuning
 from protocols.agents.strategies import Costs
 from protocols.genesis import PPM
 from protocols.ledger.auction_model import AuctionView
+from protocols.ledger.duties import Duty
 from protocols.ledger.market_model import Variable
-from protocols.ledger.model import Duty
 from protocols.ledger.operations.auctions import CancelAuction, Deliver
 
 if TYPE_CHECKING:

@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from crdt.facts import Awarded, BidRevealed, WorkRevealed
 from devnet.sim.market.parties.party import OUTPUT_BYTES, Party, make_input
 from devnet.sim.market.parties.plan import Errand, Trader
-from protocols.agents.plan import Failure, Outcome, Output
+from protocols.agents.findings import Failure, Outcome, Output
 from protocols.agents.strategies import Costs
 from protocols.genesis import PPM
-from protocols.ledger.model import Duty, TaskView
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import (
     AnyBody,
     BidCommitment,
@@ -32,6 +32,7 @@ from protocols.ledger.operations.operation import (
     Transfer,
 )
 from protocols.ledger.task_rules.outputs import DELIVERY_MS_MAX
+from protocols.ledger.views import TaskView
 
 if TYPE_CHECKING:
     from devnet.sim.market.world import MarketWorld
@@ -378,8 +379,8 @@ def keeps_stalling(world: MarketWorld, duty: Duty) -> bool:
     return task.stage != "delivery" or world.now_ms < task.checks_ms - DELIVERY_MS_MAX + 30_000
 
 
-class Withholder(Cheat):
-    """Wins tasks, commits to a result, and never reveals it."""
+class IdleUnderbidder(Cheat):
+    """The base of cheats that win tasks by bidding 1, run nothing, and send heartbeats."""
 
     minds_load = False
 
@@ -391,6 +392,10 @@ class Withholder(Cheat):
 
     def beats(self, world: MarketWorld, duty: Duty) -> bool:
         return keeps_stalling(world, duty)
+
+
+class Withholder(IdleUnderbidder):
+    """Wins tasks, commits to a result, and never reveals it."""
 
     def alter(self, world: MarketWorld, bodies: list[AnyBody]) -> list[AnyBody]:
         return [body for body in bodies if not isinstance(body, RevealWork)]

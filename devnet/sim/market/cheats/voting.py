@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from devnet.sim.market.cheats.tasks import Cheat, CoverBidder
 from devnet.sim.market.parties.voting import TERMS
-from protocols.ledger.model import Duty
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody
 from protocols.ledger.operations.votes import SealAnswers
 

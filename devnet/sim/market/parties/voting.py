@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING
 
 from crdt.facts.votes import AnswerForm, VoteTerms
 from devnet.sim.market.parties.machine import OUT_OF_TIME, Ending
-from protocols.agents.plan import Failure
-from protocols.ledger.model import Duty
+from protocols.agents.findings import Failure
+from protocols.ledger.duties import Duty
 from protocols.ledger.operations.operation import AnyBody, Operation
 from protocols.tasks.asking import plan_asking
 

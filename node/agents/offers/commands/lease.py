@@ -12,6 +12,7 @@ import msgspec
 from econode.agents.pricing import SHIPPED_STRATEGIES, PriceFunction
 from econode.agents.serving import Ended, Host
 from econode.text.quantities import format_count
+from node.agents.offers import routes
 from node.agents.offers.commands.program import Program
 from node.agents.offers.schemas import Offer, OfferRequest
 from node.client.client import NodeClient, connect
@@ -133,7 +134,7 @@ class _Lease:
         """Stop taking work. Returns the number of tasks under way; repeat the call until it is
         0."""
         try:
-            return self._connect().offers.withdraw(self._request.name).under_way
+            return self._connect().call(routes.WITHDRAW, name=self._request.name).under_way
         except Problem as problem:
             if problem.status in _UNAVAILABLE_STATUSES or problem.type == "not-found":
                 return 0
@@ -159,7 +160,7 @@ class _Lease:
         return self._capacity > 0
 
     def _send_offer(self) -> Offer:
-        offer = self._connect().offers.lend(self._request)
+        offer = self._connect().call(routes.LEND, self._request)
         self._host.adopt_limits(msgspec.to_builtins(offer.limits))
         return offer
 
