@@ -70,42 +70,27 @@ nav:
           - reference/config.md
           - reference/input.md
           - reference/dashboard.md
-      - Work:
+      - Agents, tasks and calls:
+          - reference/agents.md
+          - reference/tasks.md
+          - reference/calls.md
+          - reference/jobs.md
+      - Commands:
           - reference/commands.md
           - reference/projects.md
+          - reference/environments.md
           - reference/queue.md
+          - reference/sweeps.md
           - reference/automation.md
           - reference/command-options.md
-          - reference/checks.md
+      - Functions, models and memory:
           - reference/functions.md
-          - reference/multiprocessing.md
-          - reference/jobs.md
-          - reference/sweeps.md
-          - reference/command-checks.md
-          - reference/calls.md
-          - reference/model-api.md
-          - reference/model-routing.md
-          - reference/model-checks.md
-          - reference/sellers.md
-          - reference/privacy.md
-          - reference/runs.md
-          - reference/packs.md
-          - reference/needs.md
-          - reference/tolerance.md
-          - reference/files.md
-          - reference/native.md
-          - reference/environments.md
-          - reference/system.md
-          - reference/images.md
-          - reference/git.md
-          - reference/container.md
-          - reference/offers.md
-          - reference/agent-functions.md
-          - reference/ranking.md
-          - reference/agents.md
-      - Memory:
+          - reference/models.md
           - reference/memory.md
-          - reference/memory-search.md
+      - Trust:
+          - reference/checks.md
+          - reference/sandboxes.md
+          - reference/privacy.md
       - Operation:
           - reference/sharing.md
           - reference/members.md
@@ -114,12 +99,10 @@ nav:
           - reference/home.md
           - reference/networking.md
           - reference/recovery.md
-          - reference/successor.md
           - reference/upgrading.md
           - reference/installing.md
           - reference/deploy.md
       - Monitoring:
-          - reference/monitoring.md
           - reference/metrics.md
           - reference/logs.md
           - reference/anomalies.md

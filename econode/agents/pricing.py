@@ -49,7 +49,7 @@ class JobToPrice:
 
 PriceFunction = Callable[[JobToPrice], float | None]
 """A function that gets a job and returns its price in credits, or None to pass.
-[Offers in detail](offers.md#prices-that-your-code-sets) lists the job's fields."""
+[Agents in detail](agents.md#prices-that-your-code-sets) lists the job's fields."""
 
 
 def read_job(values: dict[str, Any]) -> JobToPrice:

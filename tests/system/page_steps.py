@@ -252,7 +252,7 @@ def await_the_committee(_, town):
 # --- programs -------------------------------------------------------------------------------------
 
 
-@before("def count_primes")
+@before("def count_primes", "def timed_sum")
 def partners_offer_native(_, town):
     for node in town.nodes[1:3]:
         do(node, "config", "offer", "native", "--buyers", "all")
@@ -278,7 +278,7 @@ def film_a_clip(desk, _):
 @before("--capability shrink")
 def a_partner_sells_it(desk, town):
     desk.home = town.nodes[1].home.path
-    desk.start(list_shown(ROOT / "docs" / "reference" / "files.md")[0])
+    desk.start(list_shown(ROOT / "docs" / "reference" / "tasks.md")[0])
     desk.home = town.nodes[0].home.path
     wait_until(lambda: count_sellers(town, "shrink") == 1, "the partner's offer", 90)
 

@@ -50,12 +50,11 @@ NOT_RUN = {
     "python -m devnet.experiments": "it takes minutes",
 }
 """By the beginning of a command."""
-SLOW_EXTRAS = ("graphs.md", "dask.md", "scripts.md", "integrations.md")
-SLOW_PAGES = (*SLOW_EXTRAS, "packs.md", "jobs.md", "dashboard.md", "owner.md")
-SHARING = (
-    *("programs.md", "packs.md", "scripts.md", "graphs.md", "integrations.md"),
-    *("models.md", "calls.md", "dask.md", "jobs.md", "dashboard.md", "owner.md"),
+SLOW_PAGES = (
+    *("extras/graphs.md", "extras/dask.md", "extras/scripts.md", "extras/integrations.md"),
+    *("reference/jobs.md", "reference/dashboard.md", "owner.md"),
 )
+SHARING = ("extras/programs.md", "models.md", "reference/calls.md", *SLOW_PAGES)
 """These restart no node and change no member, so they share one network. Only `make test-full`
 follows the others, on a network each."""
 WITH_OWN_TEST = (
@@ -107,7 +106,8 @@ def run_town(tmp_path):
     [
         pytest.param(page, id=page.name, marks=pytest.mark.full)
         for page in PAGES
-        if list_run(page) and page.name not in (*WITH_OWN_TEST, DEVNET.name, *SHARING)
+        if list_run(page) and page.name not in (*WITH_OWN_TEST, DEVNET.name)
+        if page not in (ROOT / "docs" / name for name in SHARING)
     ],
 )
 def test_a_page(page, town, tmp_path):
@@ -118,8 +118,7 @@ def test_a_page(page, town, tmp_path):
     "name", [pytest.param(x, marks=[pytest.mark.full] * (x in SLOW_PAGES)) for x in SHARING]
 )
 def test_a_page_on_the_shared_network(name, shared_town, tmp_path):
-    (page,) = (each for each in PAGES if each.name == name)
-    follow(page, shared_town, tmp_path)
+    follow(ROOT / "docs" / name, shared_town, tmp_path)
 
 
 def follow(page, town, tmp_path):
