@@ -264,7 +264,7 @@ def check_econode_order(path: PurePosixPath, text: str) -> list[str]:
 def check_stages(path: PurePosixPath, text: str) -> list[str]:
     """A stage of `econode/exec` imports only shared modules, and earlier stages without their
     drivers. `checks` imports nothing of `sweeps`."""
-    if path.parts[:2] != ("econode", "exec"):
+    if not _is_about_stages(path):
         return []
     return [
         f"{path}:{line}: imports {name}"
@@ -280,7 +280,7 @@ def _may_import_in_exec(folder: str, name: str) -> bool:
         return (folder, imported) != ("checks", "sweeps")
     if imported in STAGES[: STAGES.index(folder)]:
         return not any(name in (driver, driver.rpartition(".")[0]) for driver in STAGE_DRIVERS)
-    return imported in (folder, *EXEC_SHARED)
+    return imported in (folder, *EXEC_SHARED) or f"exec.{imported}" in ECONODE_ORDER
 
 
 def _is_about_stages(path: PurePosixPath) -> bool:
